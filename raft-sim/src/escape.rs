@@ -37,7 +37,7 @@ pub(crate) fn neutralised(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use raft_json::{Value, json};
 
     use super::neutralised;
 
@@ -59,6 +59,6 @@ mod tests {
         let value = json!({ HOSTILE: [HOSTILE, "\\##["] });
         let shown = neutralised(&format!("{value:#}"));
         assert!(!shown.contains("##["));
-        assert_eq!(serde_json::from_str::<Value>(&shown).unwrap(), value);
+        assert_eq!(raft_json::from_str::<Value>(&shown).unwrap(), value);
     }
 }

@@ -6,7 +6,7 @@
 
 use std::process::ExitCode;
 
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 
 /// The outcome of a command, which determines its exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

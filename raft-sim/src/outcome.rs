@@ -3,8 +3,8 @@
 //! The result is plain data and contains everything that a fuzz campaign, report or test needs, so
 //! the simulated cluster can be dropped as soon as the run ends.
 
+use raft_json::{Map, Value};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
 
 pub use crate::oracle::OracleLevel;
 use crate::{

@@ -11,7 +11,7 @@ use raft_core::{
     LogIndex,
     rsm::machines::{Changed, Expect, Guard},
 };
-use serde_json::{Map, Value, json};
+use raft_json::{Map, Value, json};
 
 use crate::{
     api::parse_ttl,
@@ -140,9 +140,9 @@ pub(crate) fn not_found(revision: Option<u64>) -> Value {
 /// Parses a transaction. The error names the place of the mistake.
 pub(crate) fn parse_transaction(text: &[u8]) -> Result<Transaction, String> {
     let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
-    let value = serde_json::from_slice(text)
+    let value = raft_json::from_slice(text)
         .map_err(|error| format!("the transaction is not valid JSON: {error}"))?;
-    serde_json::from_slice::<UniqueFields>(text)
+    raft_json::from_slice::<UniqueFields>(text)
         .map_err(|error| format!("the transaction is ambiguous: {error}; keep one"))?;
 
     let mut fields = Fields::new("the transaction".into(), value, &["if", "then", "else"])?;
@@ -208,7 +208,7 @@ fn parse_condition(mut fields: Fields) -> Result<Vec<Guard>, String> {
 
 fn parse_operation(mut fields: Fields) -> Result<Operation, String> {
     let key = fields.required_bytes("key")?;
-    match fields.map.remove("op").as_ref().and_then(Value::as_str) {
+    match fields.map.swap_remove("op").as_ref().and_then(Value::as_str) {
         // No URL could read the empty key. Older commands can create it, so it can be deleted.
         Some("put") if key.is_empty() => {
             Err(format!("{} has an empty key; name one", fields.place))
@@ -258,7 +258,7 @@ impl Fields {
         convert: impl FnOnce(Value) -> Option<T>,
     ) -> Result<Option<T>, String> {
         let wrong_type = || format!("`{name}` in {} must be {expected}", self.place);
-        self.map.remove(name).map(|value| convert(value).ok_or_else(wrong_type)).transpose()
+        self.map.swap_remove(name).map(|value| convert(value).ok_or_else(wrong_type)).transpose()
     }
 
     fn list(&mut self, name: &str, names: &[&str]) -> Result<Vec<Self>, String> {

@@ -11,13 +11,13 @@ use std::{
 
 use clap::builder::BoolishValueParser;
 use raft_core::{NodeId, Options, client::protocol::Book};
+use raft_json::json;
 use raft_runtime::{
     Config, LogFormat, LogLevel,
     store::{Files, Redb},
     transport::{Tcp, Transport},
 };
 use rustix::process::{Resource, getrlimit};
-use serde_json::json;
 use signal_hook::{consts::TERM_SIGNALS, iterator::Signals};
 
 use crate::{

@@ -1,4 +1,4 @@
-//! Rejects JSON in which an object repeats a field. `serde_json::Value` silently keeps the last.
+//! Rejects JSON in which an object repeats a field. A `Value` silently keeps the last.
 
 use std::{collections::BTreeSet, fmt};
 

@@ -4,7 +4,7 @@
 //! It runs the same seeds three times on one thread, so the differences show the cost of the
 //! oracles. Each measurement covers a whole run, from generating the plan to the final check.
 
-use serde_json::json;
+use raft_json::json;
 
 use crate::{
     cli::{
@@ -63,7 +63,7 @@ pub(super) fn run(systems: &[System], args: &BenchArgs) -> Result<Exit, CliError
         if args.output.json { print::note(&text) } else { print::result(text.trim_end())? }
     }
     if args.output.json {
-        let levels: serde_json::Map<_, _> =
+        let levels: raft_json::Map<_, _> =
             measured.iter().map(|row| (row.level.to_owned(), to_json(row))).collect();
         let value = json!({
             "system": name,
@@ -129,7 +129,7 @@ fn measure(
     Ok(sum)
 }
 
-fn to_json(row: &Measurement) -> serde_json::Value {
+fn to_json(row: &Measurement) -> raft_json::Value {
     json!({
         "events": row.events,
         "commits": row.commits,

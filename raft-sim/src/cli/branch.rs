@@ -1,7 +1,7 @@
 //! `replay --branch`, which explores other continuations of a failing run and finds the event after
 //! which the failure was inevitable.
 
-use serde_json::json;
+use raft_json::json;
 
 use crate::{
     cli::{

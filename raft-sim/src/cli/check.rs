@@ -12,7 +12,7 @@ mod verdict;
 use std::{path::Path, time::Duration};
 
 use input::{Found, Source};
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 
 use crate::{
     cli::{

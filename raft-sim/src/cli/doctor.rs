@@ -5,7 +5,7 @@
 
 use std::{process::Command, thread};
 
-use serde_json::json;
+use raft_json::json;
 
 use crate::{
     cli::{

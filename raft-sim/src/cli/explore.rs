@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 
 use crate::{
     cli::{

@@ -184,7 +184,7 @@ fn seeds_of_shard(seeds: &Seeds, shard: Shard) -> Result<(u64, Option<u64>), Cli
 /// Actions if applicable.
 pub(super) fn print_reports(
     account: &Account<'_>,
-    report: &serde_json::Value,
+    report: &raft_json::Value,
     publish: &CiReporter<'_>,
     output: &OutputArgs,
     details: bool,
@@ -245,7 +245,7 @@ struct Reporter<'a> {
 
 impl Reporter<'_> {
     /// Builds the current report, and writes it to the output directory if there is one.
-    fn report(&mut self, result: &CampaignResult, corpus: Option<Score>) -> serde_json::Value {
+    fn report(&mut self, result: &CampaignResult, corpus: Option<Score>) -> raft_json::Value {
         let report = json::of(&Account {
             subject: &self.subject,
             asked: &self.asked,
@@ -262,7 +262,7 @@ impl Reporter<'_> {
     }
 
     /// Writes `report` if there is an output directory. The first write chooses the file.
-    fn write_report(&mut self, report: &serde_json::Value) -> Result<(), CliError> {
+    fn write_report(&mut self, report: &raft_json::Value) -> Result<(), CliError> {
         if let Some(file) = &self.file {
             return files::write(file, format!("{report:#}").as_bytes());
         }

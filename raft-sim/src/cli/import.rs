@@ -38,7 +38,7 @@ pub(super) fn run(args: &ImportArgs) -> Result<Exit, CliError> {
 
 #[cfg(feature = "recordings")]
 mod imp {
-    use serde_json::json;
+    use raft_json::json;
 
     use super::{CliError, Exit, ImportArgs, ReplayArgs};
     use crate::{
@@ -130,7 +130,7 @@ mod imp {
         print::result(&format!("\n{}", explanation.trim_end()))
     }
 
-    fn nodes(replayed: &[Replayed]) -> Vec<serde_json::Value> {
+    fn nodes(replayed: &[Replayed]) -> Vec<raft_json::Value> {
         let nodes = replayed.iter().map(|node| {
             json!({
                 "node": node.node.0,

@@ -1,7 +1,7 @@
 //! `replay` with `--node`, `--from` or `--until`, which shows every event of a node or time range
 //! in detail.
 
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 
 use crate::{
     cli::{

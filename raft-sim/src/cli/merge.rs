@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use serde_json::Value;
+use raft_json::Value;
 
 use super::{
     args::MergeArgs,
@@ -143,14 +143,14 @@ fn collect(path: &Path, depth: usize, found: &mut Vec<PathBuf>) -> Result<(), Cl
 /// still cause an error.
 fn is_of_another_tool(path: &Path) -> bool {
     let text = files::read(path).unwrap_or_default();
-    serde_json::from_str::<Value>(&text).is_ok_and(|fields| {
+    raft_json::from_str::<Value>(&text).is_ok_and(|fields| {
         fields["format"] != "raft-sim-report" && fields["versions"].get("simulator").is_none()
     })
 }
 
 /// Returns the value of `--command` with which the findings in the text of a report are reproduced.
 fn child_command(report: &str) -> Option<String> {
-    let report: Value = serde_json::from_str(report).ok()?;
+    let report: Value = raft_json::from_str(report).ok()?;
     let words = shlex::split(report["findings"][0]["command"].as_str()?)?;
     words.into_iter().skip_while(|word| word != "--command").nth(1)
 }

@@ -85,7 +85,7 @@ pub fn main(systems: &[System]) -> ExitCode {
         // clap returns `--help` and `--version` as errors, but prints them to stdout. Those exit
         // successfully.
         if !error.use_stderr() {
-            drop(error.print());
+            drop(print::page(error.to_string().trim_end()));
             return Exit::Clean;
         }
         print::note(error.to_string().trim_end());

@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 
 use crate::{
     cli::{

@@ -5,7 +5,7 @@
 
 use std::io::{IsTerminal, stdout};
 
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 
 use crate::{
     cli::{

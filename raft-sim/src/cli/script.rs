@@ -5,7 +5,7 @@ mod comparison;
 use std::path::Path;
 
 use raft_cluster::script::{Scenario, ScriptFile};
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 
 pub(super) use self::comparison::Comparison;
 use crate::{

@@ -8,7 +8,7 @@
 use core::ops::ControlFlow;
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 
 use crate::{
     cli::{

@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use serde_json::json;
+use raft_json::json;
 
 use crate::{
     cli::{

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use serde_json::Value;
+use raft_json::Value;
 
 use crate::{
     cli::{

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 
 use crate::{
     outcome::Line,

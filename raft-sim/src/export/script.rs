@@ -13,7 +13,7 @@ use std::{
     fmt::Write,
 };
 
-use serde_json::Value;
+use raft_json::Value;
 
 use super::{Refused, Run};
 use crate::{

@@ -12,7 +12,7 @@ use std::{
     sync::Arc,
 };
 
-use serde_json::Value;
+use raft_json::Value;
 
 use super::{
     Campaign,

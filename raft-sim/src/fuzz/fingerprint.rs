@@ -17,7 +17,7 @@ use core::{
     hash::{Hash, Hasher},
 };
 
-use serde_json::Value;
+use raft_json::Value;
 
 use crate::{
     digest::Digest,
@@ -256,7 +256,7 @@ fn of_words(words: &[&str]) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use raft_json::json;
 
     use super::{Crash, Fingerprint, of_panic, of_violation};
     use crate::{
@@ -280,7 +280,7 @@ mod tests {
         of_violation(&Violation { oracle, reason, ..violation(0) }, &[])
     }
 
-    fn line(i: u64, n: u64, rest: &serde_json::Value) -> Line {
+    fn line(i: u64, n: u64, rest: &raft_json::Value) -> Line {
         let rest = rest.as_object().unwrap().clone();
         Line { i, t: i * 7, n, ev: "deliver".into(), d: String::new(), rest }
     }
@@ -371,7 +371,7 @@ mod tests {
 
         if let Some(group) = group {
             for outer in &mut trace {
-                let step = serde_json::to_value(&*outer).unwrap();
+                let step = raft_json::to_value(&*outer).unwrap();
                 let step = Evidence::GroupStep { group: group.into(), generation: 0, line: step };
                 outer.rest.clear();
                 evidence::append(&mut outer.rest, &step);

@@ -212,7 +212,7 @@ impl KnownCounts {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::Map;
+    use raft_json::Map;
 
     use super::{Fingerprint, Known, KnownCounts};
     use crate::{

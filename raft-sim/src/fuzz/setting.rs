@@ -6,7 +6,7 @@
 
 mod regions;
 
-use serde_json::Value;
+use raft_json::Value;
 
 use super::recipe::{RecipeError, Setting, nanoseconds};
 use crate::{

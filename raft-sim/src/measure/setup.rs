@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 
 use crate::{
     error::CliError,

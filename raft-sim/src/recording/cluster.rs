@@ -291,7 +291,7 @@ impl Cluster {
 
         self.advance_time(ended);
         self.watch.begin(FAULT_EVENT_CODE, "fault", node.0);
-        self.watch.field("fault", || serde_json::to_value(&fault).unwrap_or_default());
+        self.watch.field("fault", || raft_json::to_value(&fault).unwrap_or_default());
         self.watch.note(|| format!("{node} is down; 0 writes lost"));
         self.kills.push(TimedFault { id: self.kills.len() as u64, at_ns: self.watch.now, fault });
 

@@ -3,7 +3,7 @@
 //! The report contains every statistic of the fuzz campaign. Fields are added but never removed, so
 //! readers should ignore fields that they do not know.
 
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 
 use super::{
     account::{self, Account, Asked, Source},
@@ -162,7 +162,7 @@ const fn stopped(stop: Stop) -> &'static str {
 /// JSON.
 #[must_use]
 pub fn decimal(text: &str) -> Value {
-    serde_json::from_str(text).unwrap_or(Value::Null)
+    raft_json::from_str(text).unwrap_or(Value::Null)
 }
 
 /// Returns the 10th, 50th and 90th percentiles and the maximum as a JSON object.

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use serde_json::{Map, Value};
+use raft_json::{Map, Value};
 
 use super::{
     account::{Asked, Parts, Source, Subject},
@@ -60,7 +60,7 @@ pub struct Report {
 /// version.
 pub fn read(text: &str) -> Result<Report, String> {
     let root: Value =
-        serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))?;
+        raft_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))?;
     let root = Field { name: String::new(), value: &root };
     check_format(&root)?;
 

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, path::Path};
 
+use raft_json::Value;
 use serde::{Serialize, Serializer};
-use serde_json::Value;
 
 use super::account::Parts;
 use crate::fuzz::{

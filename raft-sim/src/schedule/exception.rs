@@ -120,7 +120,7 @@ pub enum Exception {
     /// An exception of a kind that this version does not know. It is preserved and counted as not
     /// applied.
     #[serde(skip)]
-    Unknown(serde_json::Value),
+    Unknown(raft_json::Value),
 }
 
 impl Exception {

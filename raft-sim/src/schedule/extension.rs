@@ -4,8 +4,8 @@
 //! schedule therefore stores newer settings in [`Schedule::unknown`], which every release preserves
 //! when it edits, shrinks or rewrites the schedule.
 
+use raft_json::{Value, json};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::{
     Schedule,

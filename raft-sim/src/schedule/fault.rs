@@ -226,7 +226,7 @@ pub enum Fault {
     /// A fault of a kind that this version does not know. It is preserved, has no effect, and is
     /// counted as not applied.
     #[serde(skip)]
-    Unknown(serde_json::Value),
+    Unknown(raft_json::Value),
 }
 
 impl Fault {

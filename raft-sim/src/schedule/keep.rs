@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Map, Value};
+use raft_json::{Map, Value};
 
 /// The JSON fields that were read but not recognized, each stored under its path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -111,7 +111,7 @@ fn identity(index: usize, item: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use raft_json::json;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! The names of the kinds of faults, operations and exceptions, and how unknown kinds are read.
 
+use raft_json::Value;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
-use serde_json::Value;
 
 use super::{Exception, Fault, Operation, strike::Oddity};
 
@@ -135,8 +135,8 @@ keep_unknown_kinds!(Exception, "an exception");
 mod tests {
     use std::collections::BTreeSet;
 
+    use raft_json::json;
     use serde::de::DeserializeOwned;
-    use serde_json::json;
 
     use super::*;
     use crate::schedule::{generate::timed::sample_faults, swarm};
@@ -147,7 +147,7 @@ mod tests {
         for seed in 0..1_500 {
             let plan = swarm::plan(if seed < 20 { "runtime" } else { "harsh" }, seed).unwrap();
             for fault in sample_faults(&plan, seed) {
-                let value = serde_json::to_value(&fault.fault).unwrap();
+                let value = raft_json::to_value(&fault.fault).unwrap();
                 text.push_str(&value.to_string());
                 assert_eq!(read::<Fault>(value), fault.fault);
             }
@@ -191,6 +191,6 @@ mod tests {
     }
 
     fn read<T: DeserializeOwned>(value: Value) -> T {
-        serde_json::from_value(value).unwrap()
+        raft_json::from_value(value).unwrap()
     }
 }

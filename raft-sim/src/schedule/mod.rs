@@ -116,7 +116,7 @@ pub struct Schedule {
     /// The other top-level fields: the plan extension, the script, and those that this version does not
     /// know. They are preserved when the schedule is written.
     #[serde(flatten)]
-    pub unknown: serde_json::Map<String, serde_json::Value>,
+    pub unknown: raft_json::Map<String, raft_json::Value>,
     /// Nested fields that this version does not know. They are preserved when the schedule is
     /// written to a file.
     #[serde(skip)]

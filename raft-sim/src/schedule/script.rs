@@ -3,8 +3,8 @@
 //! Like the [plan extension](super::extension), the script is stored in [`Schedule::unknown`].
 
 use raft_cluster::script::Scenario;
+use raft_json::json;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::{Schedule, check::Impossible};
 

@@ -3,8 +3,8 @@
 //! The arguments become the JSON of a hand-written schedule, so a new kind of fault needs no change here.
 
 use raft_cluster::script::{Fields, duration};
+use raft_json::{Value, json};
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::{Fault, check::KEYS_MAX, sparse};
 use crate::{
@@ -49,7 +49,8 @@ pub(crate) struct ScriptedCall {
 
 /// Returns the operation of `call NODE KIND FIELD=VALUE…`.
 pub(crate) fn call(kind: &str, fields: &Fields) -> Result<ScriptedCall, String> {
-    let operation = read(json!({ "f": kind, "key": 0 }), fields, ScriptedCall::deserialize)?;
+    let operation: ScriptedCall =
+        read(json!({ "f": kind, "key": 0 }), fields, raft_json::from_value)?;
     if operation.call.key() >= KEYS_MAX {
         return Err(format!("the key is too large; use one below {KEYS_MAX}"));
     }
@@ -60,7 +61,7 @@ pub(crate) fn call(kind: &str, fields: &Fields) -> Result<ScriptedCall, String> 
 fn read<T>(
     mut written: Value,
     fields: &Fields,
-    parse: impl Fn(Value) -> serde_json::Result<T>,
+    parse: impl Fn(Value) -> raft_json::Result<T>,
 ) -> Result<T, String> {
     let mut paths = Vec::new();
     for (name, text) in fields {

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use raft_json::{Value, json};
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::{
     Schedule,

@@ -5,7 +5,7 @@
 //! `show`, `probe` and `leaders` is compared for it.
 
 use raft_cluster::script::{Command, Extension, Scenario, ScriptFile, Step};
-use serde_json::Value;
+use raft_json::Value;
 
 use crate::{outcome::Line, world::script::EVENT};
 

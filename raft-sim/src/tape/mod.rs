@@ -13,7 +13,7 @@ use raft_core::{
     Configuration, EntryKind, Incarnation, LogIndex, LogPosition, NodeId, Output, PersistAck, Role,
     driver::MemoryLog,
 };
-use serde_json::json;
+use raft_json::json;
 
 pub(crate) use self::replica::{Disk, Replica, Step, unknown};
 use self::replica::{EventKind, SnapshotWrite, Work, Write, id_of, unknown_at};

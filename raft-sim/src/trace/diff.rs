@@ -5,7 +5,7 @@
 
 use core::fmt;
 
-use serde_json::Value;
+use raft_json::Value;
 
 use crate::{explain::evidence, outcome::Line, trace::record::Trace};
 
@@ -165,7 +165,7 @@ fn value_divergence(path: String, a: Option<&Value>, b: Option<&Value>) -> Optio
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use raft_json::json;
 
     use super::*;
 

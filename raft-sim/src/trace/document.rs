@@ -7,8 +7,8 @@
 
 use std::borrow::Cow;
 
+use raft_json::{Map, Value};
 use serde::de::DeserializeOwned;
-use serde_json::{Map, Value};
 
 use crate::{
     digest::Digest,
@@ -44,7 +44,7 @@ pub fn read_plan(text: &[u8]) -> Result<PlanFile, ReadError> {
         .map_err(|problem| error_at_start("plan", problem))?;
 
     let plan: Plan =
-        serde_json::from_slice(text).map_err(|error| syntax_error("plan", text, &error))?;
+        raft_json::from_slice(text).map_err(|error| syntax_error("plan", text, &error))?;
     plan.check().map_err(|error| validation_error("plan", text, error))?;
 
     let kept = Kept::between(&raw, &plan_value(&plan));
@@ -86,7 +86,7 @@ pub(crate) fn read_edited_schedule(
     }
 
     // Prefer to read the text itself, because only its errors have an exact position.
-    let schedule = match serde_json::from_slice::<Schedule>(text) {
+    let schedule = match raft_json::from_slice::<Schedule>(text) {
         Ok(schedule) if raw == original => Ok(schedule),
         Err(error) if !is_missing_field(&error) => {
             return Err(syntax_error("schedule", text, &error));
@@ -105,13 +105,13 @@ fn add_missing_header(raw: &mut Value) {
     let Value::Object(fields) = raw else { return };
 
     if is_schedule {
-        fields.entry("format").or_insert_with(|| format_name("schedule").into());
+        fields.entry("format".into()).or_insert_with(|| format_name("schedule").into());
     }
-    fields.entry("version").or_insert(Schedule::VERSION.into());
+    fields.entry("version".into()).or_insert(Schedule::VERSION.into());
 }
 
 /// Returns whether `error` reports a missing field, which serde reveals only in its message.
-fn is_missing_field(error: &serde_json::Error) -> bool {
+fn is_missing_field(error: &raft_json::Error) -> bool {
     error.to_string().contains("missing field")
 }
 
@@ -189,11 +189,11 @@ pub(crate) fn schedule_of_value(raw: &Value) -> Result<Schedule, String> {
 
 /// Converts a schedule to a JSON value without the fields in [`Schedule::kept`].
 fn bare_schedule_value(schedule: &Schedule) -> Value {
-    with_header("schedule", None, serde_json::to_value(schedule).unwrap_or_default())
+    with_header("schedule", None, raft_json::to_value(schedule).unwrap_or_default())
 }
 
 fn plan_value(plan: &Plan) -> Value {
-    with_header("plan", Some(PLAN_VERSION), serde_json::to_value(plan).unwrap_or_default())
+    with_header("plan", Some(PLAN_VERSION), raft_json::to_value(plan).unwrap_or_default())
 }
 
 /// Returns `body` with the `format` and optional `version` fields in front.
@@ -214,7 +214,7 @@ fn parse_json(artefact: &'static str, text: &[u8]) -> Result<Value, ReadError> {
         return Err(error_at_start(artefact, Problem::Empty));
     }
 
-    serde_json::from_slice(text).map_err(|error| {
+    raft_json::from_slice(text).map_err(|error| {
         let problem = if text.trim_ascii_start().first() != Some(&b'{') {
             Problem::Foreign { found: beginning(text) }
         } else if error.is_eof() {
@@ -230,7 +230,7 @@ const fn error_at_start(artefact: &'static str, problem: Problem) -> ReadError {
     ReadError { artefact, line: 1, byte: 0, problem }
 }
 
-fn syntax_error(artefact: &'static str, text: &[u8], error: &serde_json::Error) -> ReadError {
+fn syntax_error(artefact: &'static str, text: &[u8], error: &raft_json::Error) -> ReadError {
     ReadError {
         artefact,
         line: error.line().max(1) as u64,
@@ -338,15 +338,15 @@ mod tests {
     #[test]
     fn unknown_kinds_of_a_newer_writer_are_preserved() {
         let mut schedule = generated();
-        let fault = serde_json::json!({"kind": "solar-flare", "strength": 7});
+        let fault = raft_json::json!({"kind": "solar-flare", "strength": 7});
         schedule.faults.push(crate::schedule::TimedFault {
             id: 4242,
             at_ns: 5,
             fault: Fault::Unknown(fault.clone()),
         });
-        let exception = serde_json::json!({"kind": "bit-rot", "block": 3});
+        let exception = raft_json::json!({"kind": "bit-rot", "block": 3});
         schedule.exceptions.push(Exception::Unknown(exception));
-        schedule.unknown.insert("seasons".to_owned(), serde_json::json!([1, 2]));
+        schedule.unknown.insert("seasons".to_owned(), raft_json::json!([1, 2]));
 
         let back = read_schedule(write_schedule(&schedule).as_bytes()).unwrap();
         assert_eq!(back, schedule);

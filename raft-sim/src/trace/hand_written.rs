@@ -6,9 +6,9 @@
 
 mod file_role;
 
+use raft_json::Value;
 use raft_lin::formats::datum::Datum;
 use serde::Deserialize;
-use serde_json::Value;
 
 pub(crate) use self::file_role::FileRole;
 use super::{
@@ -41,7 +41,7 @@ impl HandWritten {
     /// Returns a message that lists the mistakes.
     pub(crate) fn check(bytes: &[u8], schedule: &Schedule) -> Result<Option<Self>, String> {
         let text = files::decode(bytes).unwrap_or_default();
-        let fields: Value = serde_json::from_str(&text).unwrap_or_default();
+        let fields: Value = raft_json::from_str(&text).unwrap_or_default();
         if fields.get("format").is_some() {
             return Ok(None);
         }
@@ -49,7 +49,7 @@ impl HandWritten {
         let lists_faults = fields.get("faults").is_some();
         let mut mistakes = spelling::mistakes(schedule);
         // Unlike a `Value`, a `Datum` rejects a field that occurs twice.
-        if let Err(error) = serde_json::from_str::<Datum>(&text) {
+        if let Err(error) = raft_json::from_str::<Datum>(&text) {
             mistakes.push(error.to_string());
         }
         mistakes.extend(plan_mistakes(schedule));

@@ -1,6 +1,6 @@
 //! Formats JSON documents so that they diff cleanly.
 
-use serde_json::{Map, Value};
+use raft_json::{Map, Value};
 
 /// The depth from which a value is written on a single line.
 const INLINE_DEPTH: usize = 2;

@@ -4,7 +4,7 @@
 //! The wording of a note is therefore part of the trace format. This module knows that wording, so
 //! that explanations, exports and reports can match on a [`Note`].
 
-use serde_json::Value;
+use raft_json::Value;
 
 use crate::outcome::Line;
 

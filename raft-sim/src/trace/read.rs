@@ -4,9 +4,9 @@
 //! therefore validates everything that it can without running the trace: the header, version,
 //! checksums, event numbers, digest syntax and footer. Unknown fields are preserved.
 
+use raft_json::{Map, Value};
 use raft_lin::formats::text::decode_unicode;
 use serde::de::DeserializeOwned;
-use serde_json::{Map, Value};
 
 use crate::{
     digest::unhex,
@@ -243,7 +243,7 @@ fn verify(text: &str, position: Position) -> Result<(), ReadError> {
 }
 
 fn json<T: DeserializeOwned>(text: &str, position: Position) -> Result<T, ReadError> {
-    serde_json::from_slice(text.as_bytes()).map_err(|error| {
+    raft_json::from_slice(text.as_bytes()).map_err(|error| {
         let byte = position.byte + error.column().saturating_sub(1) as u64;
         Position { byte, ..position }.error_at(Problem::Syntax { message: error.to_string() })
     })

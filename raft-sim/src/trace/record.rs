@@ -4,8 +4,8 @@
 //! describes an event and has the rolling digest up to that event. Readers preserve event kinds
 //! that they do not know.
 
+use raft_json::{Map, Value};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
 
 use crate::schedule::Schedule;
 pub use crate::{

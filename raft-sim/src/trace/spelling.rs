@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use raft_json::{Value, json};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use serde_json::{Value, json};
 
 use super::document::schedule_value;
 use crate::schedule::{

@@ -2,7 +2,7 @@
 //!
 //! Each corrupted trace must be rejected with the location of the problem.
 
-use serde_json::{Map, Value, json};
+use raft_json::{Map, Value, json};
 
 use crate::{
     digest::{Digest, hex},

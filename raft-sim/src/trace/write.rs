@@ -3,8 +3,8 @@
 //! The rolling digest ties the lines to the run that produced them. The checksum `c` at the end of
 //! each line lets a reader detect and locate changes to the text.
 
+use raft_json::{Map, Value, json};
 use serde::Serialize;
-use serde_json::{Map, Value, json};
 
 use crate::{
     digest::{Digest, hex},
@@ -107,7 +107,7 @@ pub fn write_trace(trace: &Trace) -> String {
     for line in &trace.lines {
         push_line(&mut text, line);
     }
-    push(&mut text, &serde_json::to_value(&trace.footer).unwrap_or_default());
+    push(&mut text, &raft_json::to_value(&trace.footer).unwrap_or_default());
     text
 }
 
@@ -125,7 +125,7 @@ pub(crate) fn checksum(line: &str) -> String {
 
 fn push(text: &mut String, value: &impl Serialize) {
     // Serializing plain data to a string cannot fail.
-    let line = serde_json::to_string(value).unwrap_or_default();
+    let line = raft_json::to_string(value).unwrap_or_default();
     let sum = checksum(&line);
     text.push_str(line.strip_suffix('}').unwrap_or(&line));
     text.push_str(",\"c\":\"");
@@ -137,8 +137,8 @@ fn header_value(header: &Header) -> Value {
     let mut fields = Map::new();
     fields.insert("format".to_owned(), format_name("trace").into());
     fields.insert("version".to_owned(), TRACE_VERSION.into());
-    fields.insert("scope".to_owned(), serde_json::to_value(header.scope).unwrap_or_default());
-    fields.insert("system".to_owned(), serde_json::to_value(&header.system).unwrap_or_default());
+    fields.insert("scope".to_owned(), raft_json::to_value(header.scope).unwrap_or_default());
+    fields.insert("system".to_owned(), raft_json::to_value(&header.system).unwrap_or_default());
     if let Some(token) = &header.token {
         fields.insert("token".to_owned(), token.as_str().into());
     }

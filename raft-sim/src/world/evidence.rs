@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use raft_core::{HardState, NodeId};
-use serde_json::Value;
+use raft_json::Value;
 
 use super::{World, observe::Watch};
 use crate::{
@@ -81,7 +81,7 @@ impl Recorder {
     }
 
     pub(crate) fn add(&mut self, fact: &Evidence) {
-        if serde_json::to_writer(&mut self.facts, fact).is_ok() {
+        if raft_json::to_writer(&mut self.facts, fact).is_ok() {
             self.facts.push(b'\n');
         }
     }

@@ -1,6 +1,6 @@
 //! Detailed inspection of the nodes at one event of a run.
 
-use serde_json::{Map, Value};
+use raft_json::{Map, Value};
 
 use super::World;
 

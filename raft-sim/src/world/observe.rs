@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 pub(crate) use position::{Place, place};
 use raft_core::NodeId;
-use serde_json::{Map, Value};
+use raft_json::{Map, Value};
 pub(crate) use views::{differ, first_difference};
 use views::{digest_changes, view_value};
 

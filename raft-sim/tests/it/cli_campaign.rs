@@ -7,7 +7,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use serde_json::Value;
+use raft_json::Value;
 
 use crate::cli_run::{CommandOutput, at, count_at, program, run};
 
@@ -41,7 +41,7 @@ fn the_report_has_every_field_that_figures_are_taken_from() {
     assert_eq!(ran.code, Some(0), "{ran:?}");
     let report = ran.json();
     let stored = fs::read_to_string(dir.path().join("out/report.json")).unwrap();
-    assert_eq!(serde_json::from_str::<Value>(&stored).unwrap(), report);
+    assert_eq!(raft_json::from_str::<Value>(&stored).unwrap(), report);
 
     for figure in ["commits", "terms", "config_changes", "snapshots", "events", "unknown_ops"] {
         for p in ["p10", "p50", "p90"] {
@@ -64,11 +64,11 @@ fn the_report_has_every_field_that_figures_are_taken_from() {
         assert!(at(oracle, "/checks").is_u64());
     }
 
-    assert_eq!(at(&report, "/seeds"), &serde_json::json!([[0, 8]]));
+    assert_eq!(at(&report, "/seeds"), &raft_json::json!([[0, 8]]));
     assert_eq!(at(&report, "/exit/code"), 0);
     assert_eq!(at(&report, "/complete"), true);
     assert!(count_at(&report, "/per_run/commits/p50") > 0);
-    assert_eq!(at(&report, "/findings"), &serde_json::json!([]));
+    assert_eq!(at(&report, "/findings"), &raft_json::json!([]));
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn the_number_of_jobs_changes_nothing_but_the_time() {
             let mut report = run(dir.path(), &args).json();
             let fields = report.as_object_mut().unwrap();
             for clock in ["wall_s", "events_per_s", "runs_per_s"] {
-                fields.remove(clock).unwrap();
+                fields.swap_remove(clock).unwrap();
             }
             report
         });
@@ -190,7 +190,7 @@ fn time_ends_a_campaign() {
     assert_eq!(at(&report, "/stopped"), "time");
     assert_eq!(at(&report, "/complete"), true);
     let runs = at(&report, "/runs").as_u64().unwrap();
-    assert_eq!(at(&report, "/seeds"), &serde_json::json!([[0, runs]]));
+    assert_eq!(at(&report, "/seeds"), &raft_json::json!([[0, runs]]));
 }
 
 #[cfg(unix)]
@@ -222,13 +222,13 @@ fn an_interrupt_leaves_a_valid_report_of_the_finished_runs() {
         assert_eq!(ran.code, Some(code), "{ran:?}");
 
         let stored = fs::read_to_string(dir.path().join("out/report.json")).unwrap();
-        let report: Value = serde_json::from_str(&stored).unwrap();
+        let report: Value = raft_json::from_str(&stored).unwrap();
         assert_eq!(report, ran.json());
         assert_eq!(at(&report, "/complete"), false);
         assert_eq!(at(&report, "/stopped"), stopped);
         assert_eq!(at(&report, "/exit/code"), code);
         let runs = at(&report, "/runs").as_u64().unwrap();
         assert!(runs > 0);
-        assert_eq!(at(&report, "/seeds"), &serde_json::json!([[0, runs]]));
+        assert_eq!(at(&report, "/seeds"), &raft_json::json!([[0, runs]]));
     }
 }

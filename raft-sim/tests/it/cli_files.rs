@@ -163,7 +163,7 @@ fn the_doctor_compares_processes() {
     assert_eq!(ran.code, Some(0), "{ran:?}");
     let value = ran.json();
     assert_eq!(at(&value, "/golden_vectors"), true);
-    assert_eq!(at(&value, "/differing"), &serde_json::json!([]));
+    assert_eq!(at(&value, "/differing"), &raft_json::json!([]));
 
     let args = "doctor --system naive+hidden-counter --without-oracle pure --runs 3";
     let ran = run(dir.path(), args);

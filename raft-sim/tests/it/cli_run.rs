@@ -5,7 +5,7 @@ use std::{
     process::{Command, Output},
 };
 
-use serde_json::Value;
+use raft_json::Value;
 
 /// Returns a command that runs the binary in `dir` without any `RAFT_SIM_` or `GITHUB_`
 /// variables, so that deliberate failures are not reported to the real CI service.
@@ -39,7 +39,7 @@ impl CommandOutput {
     }
 
     pub(crate) fn json(&self) -> Value {
-        serde_json::from_str(&self.out).unwrap_or_else(|e| panic!("{e} in {self:?}"))
+        raft_json::from_str(&self.out).unwrap_or_else(|e| panic!("{e} in {self:?}"))
     }
 
     /// Returns the arguments of the command that stdout suggests for reproducing a finding.

@@ -2,12 +2,12 @@
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 
+use raft_json::json;
 use raft_sim::{
     process::{Process, core::Core, letter::Letter},
     schedule::{Fault, Operation, swarm},
     trace::document,
 };
-use serde_json::json;
 
 #[test]
 fn the_core_adapter_can_cross_threads_and_sends_letters() {

@@ -7,8 +7,8 @@ use std::{
 };
 
 use clojure_reader::edn::{self, Edn};
+use raft_json::Value;
 use raft_sim::{check, naive::Bug};
-use serde_json::Value;
 
 use crate::cli_run::run;
 
@@ -23,7 +23,7 @@ fn exported(args: &str) -> String {
 #[test]
 fn perfetto_can_nest_the_slices_and_bind_the_arrows() {
     let text = exported("--system naive+vote-without-log --seed 3 --to perfetto");
-    let file: Value = serde_json::from_str(&text).unwrap();
+    let file: Value = raft_json::from_str(&text).unwrap();
     let number = |event: &Value, field: &str| event[field].as_f64().unwrap();
 
     let mut slices: BTreeMap<u64, Vec<(f64, f64)>> = BTreeMap::new();
@@ -84,7 +84,7 @@ fn shiviz_finds_clocks_that_it_accepts() {
     while let Some(event) = lines.next() {
         assert!(event.split_once(' ').is_some_and(|(time, _)| time.ends_with("ms")), "{event}");
         let (host, clock) = lines.next().unwrap().split_once(' ').unwrap();
-        let clock: BTreeMap<String, u64> = serde_json::from_str(clock).unwrap();
+        let clock: BTreeMap<String, u64> = raft_json::from_str(clock).unwrap();
 
         let own = entries.entry(host).or_default();
         assert_eq!(clock[host], own.len() as u64 + 1, "clocks rise by 1 from 1");

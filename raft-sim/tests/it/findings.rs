@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, fs, path::Path};
 
+use raft_json::Value;
 use raft_sim::{
     fuzz::{
         recipe::Recipe,
@@ -11,7 +12,6 @@ use raft_sim::{
     outcome::RunOptions,
     schedule::axes::AxisChoice,
 };
-use serde_json::Value;
 
 use crate::cli_run::{CommandOutput, at, count_at, run};
 
@@ -78,7 +78,7 @@ fn one_bug_seen_in_several_situations_is_one_finding() {
     assert_eq!(findings.len(), 1, "{findings:?}");
     assert_eq!(
         (&findings[0]["count"], &findings[0]["also"]),
-        (&report["failed"], &serde_json::json!([]))
+        (&report["failed"], &raft_json::json!([]))
     );
 }
 
@@ -192,7 +192,7 @@ fn symptoms_of_one_bug_are_listed_with_their_ids_and_count_once() {
     let flags = "--profile default --without-oracle truncate-on-conflict --runs 60 --out out";
     let ran = run(dir.path(), &format!("fuzz --system naive+truncate-on-stale {flags}"));
     let report = fs::read(dir.path().join("out/report.json")).unwrap();
-    let report: Value = serde_json::from_slice(&report).unwrap();
+    let report: Value = raft_json::from_slice(&report).unwrap();
     let findings = at(&report, "/findings").as_array().unwrap();
     assert_eq!(findings.len(), 1, "{findings:#?}");
 
@@ -271,7 +271,7 @@ fn legacy_fingerprints_still_mute_their_findings() {
     let ran = run(dir.path(), args);
     assert_eq!(ran.code, Some(0), "{ran:?}");
     assert!(count_at(&ran.json(), "/muted/0/count") > 0);
-    assert_eq!(at(&ran.json(), "/findings"), &serde_json::json!([]));
+    assert_eq!(at(&ran.json(), "/findings"), &raft_json::json!([]));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use raft_json::{Value, json};
 use raft_sim::{
     fuzz::recipe::{Recipe, Setting},
     outcome::{RunOptions, RunOutcome, Verdict},
@@ -13,7 +14,6 @@ use raft_sim::{
         spelling::warnings,
     },
 };
-use serde_json::{Value, json};
 
 use crate::cli_run::run;
 

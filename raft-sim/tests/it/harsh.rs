@@ -54,8 +54,8 @@ fn faults_also_hit_nodes_that_join_later() {
 fn a_schedule_of_the_profile_is_read_as_it_was_written() {
     for seed in 0..50 {
         let schedule = generated("harsh", seed);
-        let text = serde_json::to_string(&schedule).unwrap();
-        assert_eq!(serde_json::from_str::<Schedule>(&text).unwrap(), schedule);
+        let text = raft_json::to_string(&schedule).unwrap();
+        assert_eq!(raft_json::from_str::<Schedule>(&text).unwrap(), schedule);
     }
 }
 

@@ -76,7 +76,7 @@ fn two_campaigns_in_one_directory_keep_their_files_apart() {
     let same = findings.iter().find(|finding| finding["fingerprint"] == fingerprint).unwrap();
     let wanted = format!("out/findings/{fingerprint}-2/schedule.json");
     assert_eq!(at(same, "/schedule"), wanted.as_str());
-    let parse = |name| serde_json::from_slice::<serde_json::Value>(&read(name)).unwrap();
+    let parse = |name| raft_json::from_slice::<raft_json::Value>(&read(name)).unwrap();
     assert_eq!(at(&parse("report.json"), "/seeds/0/0"), 100);
     assert_eq!(at(&parse("report-2.json"), "/seeds/0/0"), 0);
 

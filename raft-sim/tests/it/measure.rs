@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs};
 
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 
 use crate::cli_run::{CommandOutput, run};
 

@@ -2,13 +2,13 @@
 
 use std::fs;
 
+use raft_json::json;
 use raft_sim::{
     outcome::RunOptions,
     schedule::swarm,
     story::{self, Detail},
     trace::{read::read_trace, record::Trace},
 };
-use serde_json::json;
 
 use crate::{cli_run::run, truth::pictures::page_data};
 
@@ -131,7 +131,7 @@ fn hanging_disks_are_named_as_the_reason() {
         let fault =
             json!({"kind": "hang", "node": node, "what": "disk", "for_ns": 6 * election_ns});
         let timed = json!({"id": 900 + node, "at_ns": 3 * election_ns, "fault": fault});
-        schedule.faults.push(serde_json::from_value(timed).unwrap());
+        schedule.faults.push(raft_json::from_value(timed).unwrap());
     }
 
     let outcome = core.run(&schedule, &RunOptions { trace: true, ..RunOptions::default() });

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Command};
 
-use serde_json::Value;
+use raft_json::Value;
 
 use crate::cli_run::{CommandOutput, at, program};
 
@@ -55,10 +55,10 @@ fn shell(dir: &Path, script: &str, variables: &[(&str, &str)]) -> CommandOutput 
 /// Asserts that the merged report covers every seed from `first` exactly once.
 fn assert_complete(dir: &Path, first: u64) {
     let report = fs::read(dir.join("whole/report.json")).unwrap();
-    let report: Value = serde_json::from_slice(&report).unwrap();
+    let report: Value = raft_json::from_slice(&report).unwrap();
     assert_eq!(at(&report, "/complete"), true);
     assert_eq!(at(&report, "/runs"), RUNS);
-    assert_eq!(at(&report, "/seeds"), &serde_json::json!([[first, first + RUNS]]));
+    assert_eq!(at(&report, "/seeds"), &raft_json::json!([[first, first + RUNS]]));
 }
 
 #[test]

@@ -4,12 +4,12 @@
 //! that token, and four digests of those seeds' schedules. Never change a line: if this test fails,
 //! undo the change to the generator. A new profile adds lines.
 
+use raft_json::json;
 use raft_sim::{
     digest::Digest,
     random::token::{self, SeedArgument, SeedToken},
     schedule::swarm::{self, PROFILES},
 };
-use serde_json::json;
 
 const PINNED: &str = include_str!("../../testdata/tokens.txt");
 
@@ -31,10 +31,10 @@ fn line(first: &str, count: u64) -> String {
             "unknown": schedule.unknown,
         });
         let parts = [
-            serde_json::to_vec(&schedule.plan),
-            serde_json::to_vec(&schedule.ops),
-            serde_json::to_vec(&schedule.faults),
-            serde_json::to_vec(&rest),
+            raft_json::to_vec(&schedule.plan),
+            raft_json::to_vec(&schedule.ops),
+            raft_json::to_vec(&schedule.faults),
+            raft_json::to_vec(&rest),
         ];
         for (digest, part) in digests.iter_mut().zip(parts) {
             digest.bytes(&part.unwrap());

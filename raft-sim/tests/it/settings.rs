@@ -2,6 +2,7 @@
 
 use std::{fs, path::PathBuf};
 
+use raft_json::Value;
 use raft_sim::{
     fuzz::recipe::{Recipe, RecipeError, Setting},
     outcome::{RunOptions, Verdict},
@@ -9,7 +10,6 @@ use raft_sim::{
     schedule::{axes::AxisChoice, plan::Plan, swarm},
     system::System,
 };
-use serde_json::Value;
 
 /// Returns the field paths in the first column of the plan table. In a row that lists `a.b` and
 /// `c`, the second path is `a.c`.
@@ -71,7 +71,7 @@ fn every_documented_field_can_be_set_with_every_seed() {
             });
             assert_eq!(schedule.check(), Ok(()), "{field}={value}, seed {seed}");
 
-            let plan = serde_json::to_value(&schedule.plan).unwrap();
+            let plan = raft_json::to_value(&schedule.plan).unwrap();
             let Some(actual) = plan.pointer(&format!("/{}", field.replace('.', "/"))) else {
                 panic!("{field}={value}, seed {seed}: the plan lacks the field");
             };

@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use serde_json::Value;
+use raft_json::Value;
 
 use crate::cli_run::{at, run};
 
@@ -34,9 +34,9 @@ fn files(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 
 /// Parses a report and removes its wall-clock measurements.
 fn without_timings(text: &[u8]) -> Value {
-    let mut report: Value = serde_json::from_slice(text).unwrap();
+    let mut report: Value = raft_json::from_slice(text).unwrap();
     for clock in ["wall_s", "events_per_s", "runs_per_s"] {
-        report.as_object_mut().unwrap().remove(clock).unwrap();
+        report.as_object_mut().unwrap().swap_remove(clock).unwrap();
     }
     report
 }
@@ -88,7 +88,7 @@ fn merged_shards_equal_one_campaign_despite_interrupted_and_duplicate_shards() {
 
     // A merged report can be merged again with its own shards.
     let again = run(sharded.path(), "merge out parts --json --quiet");
-    assert_eq!(without_timings(again.out.as_bytes())["seeds"], serde_json::json!([[0, 50]]));
+    assert_eq!(without_timings(again.out.as_bytes())["seeds"], raft_json::json!([[0, 50]]));
     assert_eq!(at(&again.json(), "/runs"), 50);
 }
 
@@ -105,9 +105,9 @@ fn a_missing_shard_is_named_and_fails_the_merge() {
     assert_eq!(merged.code, Some(4), "{merged:?}");
     assert!(merged.out.contains("MISSING: no report for shard 3 of 4"), "{merged:?}");
     let report = fs::read(dir.path().join("whole/report.json")).unwrap();
-    let report: Value = serde_json::from_slice(&report).unwrap();
+    let report: Value = raft_json::from_slice(&report).unwrap();
     assert_eq!(at(&report, "/complete"), false);
-    assert_eq!(at(&report, "/seeds"), &serde_json::json!([[0, 6], [9, 12]]));
+    assert_eq!(at(&report, "/seeds"), &raft_json::json!([[0, 6], [9, 12]]));
 
     run(dir.path(), &format!("{fuzz} --shard 3/4 --out late"));
     let merged = run(dir.path(), "merge whole late --json --quiet");
@@ -145,8 +145,8 @@ fn write_stopped_shard(dir: &Path, shard: u32, reason: &str) {
         format!("fuzz --system naive --profile smoke --seed {first} --runs 2 --json --quiet");
     let mut report = run(dir, &fuzz).json();
 
-    report["asked"]["seeds"] = serde_json::json!([[0, 100]]);
-    report["asked"]["parts"] = serde_json::json!({ "numbers": [shard], "of": 2 });
+    report["asked"]["seeds"] = raft_json::json!([[0, 100]]);
+    report["asked"]["parts"] = raft_json::json!({ "numbers": [shard], "of": 2 });
     report["complete"] = false.into();
     report["stopped"] = reason.into();
     fs::write(dir.join(format!("{shard}.json")), report.to_string()).unwrap();

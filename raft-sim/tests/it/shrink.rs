@@ -17,7 +17,7 @@ fn a_seed_shrinks_to_the_same_failure_whatever_the_number_of_jobs() {
 
     for (result, _) in &mut results {
         // The path of the schedule contains the number of jobs.
-        result["schedule"] = serde_json::Value::Null;
+        result["schedule"] = raft_json::Value::Null;
     }
     assert_eq!(results[0], results[1]);
 

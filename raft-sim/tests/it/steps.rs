@@ -54,7 +54,7 @@ fn a_correct_system_passes_whichever_steps_are_removed() {
 fn listing_the_outcomes_of_a_run_keeps_an_unknown_exception() {
     let system = naive::systems()[0];
     let mut schedule = swarm::schedule(swarm::plan("smoke", 1).unwrap(), 1, system.name);
-    let unknown = Exception::Unknown(serde_json::json!({"kind": "gamma-ray"}));
+    let unknown = Exception::Unknown(raft_json::json!({"kind": "gamma-ray"}));
     schedule.exceptions.push(unknown.clone());
 
     let options = RunOptions { materialise: true, ..RunOptions::default() };

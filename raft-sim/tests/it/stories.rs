@@ -10,7 +10,7 @@ use raft_sim::{
     trace::record::Trace,
 };
 
-use serde_json::json;
+use raft_json::json;
 
 use crate::{
     cli_run::{count_at, run},
@@ -53,9 +53,9 @@ fn a_schedule_and_its_trace_get_the_same_explanation() {
 }
 
 /// Returns an arbitrary schedule and a trace of the given `events` on node n3.
-fn trace_of_n3(events: &[(&str, serde_json::Value)]) -> (Schedule, Vec<Line>) {
+fn trace_of_n3(events: &[(&str, raft_json::Value)]) -> (Schedule, Vec<Line>) {
     let schedule = swarm::schedule(swarm::plan("default", 1).unwrap(), 1, "core");
-    let line = |(i, (ev, rest)): (u64, &(&str, serde_json::Value))| {
+    let line = |(i, (ev, rest)): (u64, &(&str, raft_json::Value))| {
         let rest = rest.as_object().unwrap().clone();
         Line { i, t: i, n: 3, ev: (*ev).to_owned(), d: String::new(), rest }
     };
@@ -185,7 +185,7 @@ fn view_writes_its_page_next_to_the_run() {
     let data = embedded_data(&page);
     assert_eq!(data["events"].as_array().unwrap().len(), lines - 2, "all but header and footer");
 
-    let is_index = |at: &serde_json::Value| at.as_u64().unwrap() < lines as u64 - 2;
+    let is_index = |at: &raft_json::Value| at.as_u64().unwrap() < lines as u64 - 2;
     let sentences = data["sentences"].as_array().unwrap();
     let mut named =
         sentences.iter().flat_map(|sentence| sentence["events"].as_array().unwrap()).peekable();

@@ -7,6 +7,7 @@ pub(crate) mod pictures;
 
 use std::{collections::BTreeMap, fs};
 
+use raft_json::{Value, json};
 use raft_sim::{
     naive::Bug,
     outcome::{Line, RunOptions, Verdict},
@@ -17,7 +18,6 @@ use raft_sim::{
     trace::{document::read_schedule, record::Trace},
     workload::reads::Level,
 };
-use serde_json::{Value, json};
 
 use crate::{cli_run::run, outages, python};
 
@@ -37,7 +37,7 @@ fn view_in(line: &Line, node: u64) -> Option<Value> {
     let facts = line.rest.get("evidence")?.as_str()?.lines();
     let start = format!(r#"{{"view":{{"n":{node},"#);
     let fact = facts.rev().find(|fact| fact.starts_with(&start))?;
-    Some(serde_json::from_str::<Value>(fact).unwrap()["view"]["view"].take())
+    Some(raft_json::from_str::<Value>(fact).unwrap()["view"]["view"].take())
 }
 
 fn view_after(lines: &[Line], node: u64) -> Value {
@@ -222,7 +222,7 @@ fn with_overlong_faults(system: &System) -> Trace {
 
     for (id, fault) in (1..).zip(faults) {
         let timed = json!({"id": 900 + id, "at_ns": id * election_ns, "fault": fault});
-        schedule.faults.push(serde_json::from_value(timed).unwrap());
+        schedule.faults.push(raft_json::from_value(timed).unwrap());
     }
     schedule.ops.retain(|op| op.number < 8);
     schedule.heal_at_ns = 7 * election_ns;
@@ -337,7 +337,7 @@ fn a_step_in_an_event_of_the_operator_belongs_to_the_node_that_took_it() {
 
     // A trace of an earlier version does not name that node.
     for line in &mut trace.lines {
-        line.rest.remove("evidence");
+        line.rest.swap_remove("evidence");
     }
     assert_eq!(wrong_step(&trace), None);
 }
@@ -384,7 +384,7 @@ fn the_operations_of_a_script_are_described_as_they_were_made() {
 fn describe_event(field: &str, value: Value) -> String {
     let schedule = swarm::schedule(swarm::plan("smoke", 0).unwrap(), 0, "core");
     let line = json!({"i": 0, "t": 0, "n": 1, "ev": "timer", "d": "", field: value});
-    story::one_event(&schedule, &[serde_json::from_value(line).unwrap()], 0)
+    story::one_event(&schedule, &[raft_json::from_value(line).unwrap()], 0)
 }
 
 #[test]
@@ -415,7 +415,7 @@ fn a_read_through_the_log_is_not_counted_as_a_configuration_change() {
     };
 
     let [plain, logged] = [Level::Linearizable, Level::ThroughLog].map(calm);
-    assert!(serde_json::to_string(&logged.trace).unwrap().contains("a read through the log"));
+    assert!(raft_json::to_string(&logged.trace).unwrap().contains("a read through the log"));
     assert_eq!(logged.stats.config_changes, plain.stats.config_changes);
 
     let changing = swarm::schedule(swarm::plan("harsh", 134).unwrap(), 134, core.name);

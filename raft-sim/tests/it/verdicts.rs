@@ -3,7 +3,7 @@
 
 use std::{fs, path::Path};
 
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::{

@@ -8,8 +8,8 @@ use std::{
 use bytes::Bytes;
 use pollster::block_on;
 use raft_core::rsm::machines::{KvAnswer, KvQuery};
+use raft_json::Value;
 use raft_runtime::Error;
-use serde_json::Value;
 
 use super::{Trouble, exit_code, keys::Run, printable, stream};
 use crate::{

@@ -4,8 +4,8 @@ use axum::{
     http::{HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use raft_json::Value;
 use raft_runtime::{Error, Never};
-use serde_json::Value;
 
 use crate::{
     api::Failure,

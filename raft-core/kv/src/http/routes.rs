@@ -15,8 +15,8 @@ use base64::{
     engine::{GeneralPurpose, general_purpose::NO_PAD},
 };
 use bytes::Bytes;
+use raft_json::{Value, json};
 use raft_runtime::Error;
-use serde_json::{Value, json};
 
 use super::{
     Shared,

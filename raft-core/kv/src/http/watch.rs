@@ -13,7 +13,7 @@ use axum::{
 };
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 use tokio::{
     sync::OwnedSemaphorePermit,
     time::{Instant, sleep, timeout},

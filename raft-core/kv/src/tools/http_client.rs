@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use serde_json::Value;
+use raft_json::Value;
 use ureq::{Agent, http::Request};
 
 use crate::{json, machine::Position};
@@ -66,7 +66,7 @@ impl HttpClient {
             if let Ok(mut response) = self.agent.run(request)
                 && response.status().as_u16() < 500
                 && let Ok(body) =
-                    serde_json::from_reader(BufReader::new(response.body_mut().as_reader()))
+                    raft_json::from_reader(BufReader::new(response.body_mut().as_reader()))
             {
                 return Some((response.status().as_u16(), body));
             }
@@ -108,7 +108,7 @@ impl HttpClient {
         for line in BufReader::new(body).lines().map_while(Result::ok) {
             match line.split_once(": ") {
                 Some(("id", text)) => id = text.parse().ok(),
-                Some(("data", text)) => data = serde_json::from_str(text).unwrap_or_default(),
+                Some(("data", text)) => data = raft_json::from_str(text).unwrap_or_default(),
                 _ if line.is_empty() => {
                     let notice = match (id.take(), data.take()) {
                         (_, data) if data["error"] == json::STALLED => return,

@@ -6,8 +6,8 @@ use std::{
 };
 
 use raft_core::NodeId;
+use raft_json::{Value, json};
 use raft_kv::children::{Children, free_addresses};
-use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::{KV, TIMEOUT, client_of, leader_of, run_kv, wait_for};
@@ -70,7 +70,7 @@ impl Cluster {
         self.send(at, request, headers, body).read_to_string(&mut response).unwrap();
         let (head, body) = response.split_once("\r\n\r\n").unwrap();
         let status = status_of(head.as_bytes());
-        Response { status, body: serde_json::from_str(body).unwrap_or(body.into()) }
+        Response { status, body: raft_json::from_str(body).unwrap_or(body.into()) }
     }
 
     fn ok(&self, at: usize, request: &str, body: &[u8]) -> Value {
@@ -82,7 +82,7 @@ impl Cluster {
     /// Starts a watch, and waits until it is ready.
     fn watch(&self, at: usize, query: &str, headers: &str) -> impl Iterator<Item = Value> + use<> {
         let lines = self.send(at, &format!("GET /v1/watch?{query}"), headers, b"").lines();
-        let data = |line: String| serde_json::from_str::<Value>(line.strip_prefix("data: ")?).ok();
+        let data = |line: String| raft_json::from_str::<Value>(line.strip_prefix("data: ")?).ok();
         let mut events = lines.map(Result::unwrap).filter_map(data);
         assert!(events.next().unwrap()["id"].is_string());
         events.filter(|event| event["error"] != "stalled")

@@ -18,9 +18,9 @@ use std::{
 };
 
 use raft_core::rsm::machines::{Kv, KvAnswer, KvCommand, KvQuery};
+use raft_json::Value;
 use raft_runtime::{ClientConfig, Handle, transport::Tls};
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::{Exit, KV, TIMEOUT, result_of, service::get, wait_for};
@@ -296,7 +296,7 @@ fn assert_each_key_is_written_once(set: &StatefulSet, keys: u64) {
 
 fn assert_monitoring_works(set: &StatefulSet) {
     for line in set.logs().lines() {
-        assert!(serde_json::from_str::<Value>(line).unwrap()["message"].is_string(), "{line}");
+        assert!(raft_json::from_str::<Value>(line).unwrap()["message"].is_string(), "{line}");
     }
 
     let _idle: Vec<_> = (0..40).map(|_| TcpStream::connect(&set.addresses[0]["9001"])).collect();

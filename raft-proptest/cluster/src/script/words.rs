@@ -249,7 +249,7 @@ fn read_content(at: LogPosition, content: &str) -> Result<Entry, String> {
 /// # Errors
 /// Fails if there is no such field.
 pub fn field(status: &Status, name: &str) -> Result<String, String> {
-    let json = serde_json::to_value(status).map_err(|error| error.to_string())?;
+    let json = raft_json::to_value(status).map_err(|error| error.to_string())?;
     let mut value = &json;
     let mut key = String::new();
     for part in name.split('.') {
@@ -273,8 +273,8 @@ const NODE_FIELDS: &[&str] = &["node", "vote", "leader"];
 
 /// Formats a JSON value compactly, without quotes or spaces between elements. A log position
 /// becomes `term/index`.
-fn compact_json(value: &serde_json::Value) -> String {
-    use serde_json::Value;
+fn compact_json(value: &raft_json::Value) -> String {
+    use raft_json::Value;
     match value {
         Value::Null => "none".to_owned(),
         Value::String(text) => text.clone(),

@@ -14,6 +14,8 @@ const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
 
 /// The start of a JSON string that replaces a number which `serde_json` rejects, such as `NaN`.
 pub(super) const NOT_FINITE: &str = "\0not finite:";
+/// The start of a JSON string that replaces a number which `serde_json` would round wrongly.
+pub(super) const EXACT_FLOAT: &str = "\0float:";
 
 /// A JSON or EDN value from a history file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -208,6 +210,10 @@ impl<'de> Visitor<'de> for AnyValue<'_> {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Datum, E> {
+        if let Some(Ok(number)) = text.strip_prefix(EXACT_FLOAT).map(str::parse) {
+            return self.visit_f64(number);
+        }
+
         let Some(number) = text.strip_prefix(NOT_FINITE) else {
             return Ok(Datum::Text(text.to_owned()));
         };

@@ -104,7 +104,7 @@ fn significant_digits(literal: &str) -> String {
 }
 
 /// Returns the words of `text` that start like a number and have a point or a negative exponent.
-fn fractions(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn fractions(text: &str) -> impl Iterator<Item = &str> {
     // A quote is part of a word, so that a number that is written as a string is skipped.
     let ends_word = |byte: &u8| !byte.is_ascii_alphanumeric() && !b"+-.\"".contains(byte);
     let bytes = text.as_bytes();

@@ -144,7 +144,7 @@ impl InitialStates {
 /// Parses a command-line value as JSON or EDN, falling back to a plain string.
 fn literal(text: &str) -> Datum {
     if let Ok(value) = serde_json::from_str(text) {
-        return value;
+        return super::json::with_exact_floats(value, text);
     }
     match edn::read_one(text) {
         Ok(value) if value.as_atom().is_none() => value,

@@ -7,7 +7,11 @@
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Deserializer;
 
-use super::{datum::NOT_FINITE, limits::TOO_MANY_ELEMENTS};
+use super::{
+    datum::{EXACT_FLOAT, NOT_FINITE},
+    fractions::fractions,
+    limits::TOO_MANY_ELEMENTS,
+};
 use crate::history::HistoryError;
 
 /// The number of bytes in which a value is expected to end. A longer value is parsed again from a
@@ -84,7 +88,7 @@ impl<'a> Values<'a> {
         let value = match parse_bounded::<T>(rest, self.elements_max) {
             Ok((value, length)) => {
                 self.offset += length;
-                value
+                with_exact_floats(value, &rest[..length])
             }
             Err(ParseError::Invalid(error)) => {
                 self.read_non_finite::<T>().ok_or_else(|| self.syntax_error(&error))?
@@ -100,7 +104,7 @@ impl<'a> Values<'a> {
     /// Reads a value that is valid JSON except for numbers that are not finite.
     fn read_non_finite<T: DeserializeOwned>(&mut self) -> Option<T> {
         let (rewritten, length) = quote_non_finite(&self.text[self.offset..])?;
-        let value = serde_json::from_str(&rewritten).ok()?;
+        let value = with_exact_floats(serde_json::from_str(&rewritten).ok()?, &rewritten);
 
         self.offset += length;
         self.last_rewritten = Some(rewritten);
@@ -228,6 +232,34 @@ fn quote_non_finite(text: &str) -> Option<(String, usize)> {
     None
 }
 
+/// Returns `value`, or parses its `source` again if `serde_json` has not rounded some number to the
+/// nearest float. Two spellings of one number would otherwise differ. The feature `float_roundtrip`
+/// would do the same, but also for the application that depends on this package.
+pub(super) fn with_exact_floats<T: DeserializeOwned>(value: T, source: &str) -> T {
+    if !fractions(source).any(is_misrounded) {
+        return value;
+    }
+
+    // The space ends a number that is the whole value.
+    let padded = format!("{source} ");
+    let mut rest = padded.as_str();
+    let mut copy = String::new();
+    while let Some(token) = first_token(rest) {
+        rest = &rest[token.len()..];
+        if is_misrounded(token) {
+            copy += &serde_json::Value::from(format!("{EXACT_FLOAT}{token}")).to_string();
+        } else {
+            copy += token;
+        }
+    }
+    serde_json::from_str(&copy).unwrap_or(value)
+}
+
+fn is_misrounded(token: &str) -> bool {
+    let Ok(nearest) = token.parse::<f64>() else { return false };
+    serde_json::from_str::<f64>(token).is_ok_and(|parsed| parsed != nearest)
+}
+
 /// Returns the string, the unquoted word or the single other character at the start of `text`.
 fn first_token(text: &str) -> Option<&str> {
     let is_in_word = |c: char| c.is_ascii_alphanumeric() || "+-.".contains(c);
@@ -322,6 +354,17 @@ mod tests {
         assert_eq!(all("[{\"a\":1},\n{\"a\":1},\n]\n"), [map(1), map(2)]);
         assert_eq!(all("// of Monday\n```json\n{\"a\":1}\n```\n"), [map(3)]);
         assert_eq!(all(" \n"), []);
+    }
+
+    #[test]
+    fn a_number_is_rounded_to_the_nearest_float() {
+        for divisor in 3..200 {
+            let number = format!("1.{:017}e-7", 10_u64.pow(17) / divisor).parse::<f64>().unwrap();
+            let expected = Datum::Map(vec![(Datum::Text("a".into()), Datum::float(number))]);
+
+            let text = format!("{{\"a\":{number}}} {{\"a\":{number:.20e}}}");
+            assert_eq!(all(&text), [Ok((1, expected.clone())), Ok((1, expected))]);
+        }
     }
 
     #[test]

@@ -12,8 +12,8 @@
 
 use std::collections::BTreeMap;
 
+use raft_json::{Value, json};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::{
     codec::start_of,
@@ -212,7 +212,7 @@ pub fn write(history: &[Operation]) -> Result<String, HistoryError> {
             // returns has it in its invocation instead.
             idx: if is_invocation && reply.is_some() { None } else { *index },
         };
-        text += &serde_json::to_string(&line).expect("numbers and strings always serialize");
+        text += &raft_json::to_string(&line).expect("numbers and strings always serialize");
         text.push('\n');
     }
     Ok(text)

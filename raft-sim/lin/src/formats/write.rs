@@ -7,7 +7,7 @@
 use core::fmt::Write;
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 
 use super::{
     Format, ModelName,

@@ -14,7 +14,7 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 
 use self::{
     child::ChildProcess,
@@ -43,7 +43,7 @@ pub fn system(command: &str) -> Result<System, String> {
 }
 
 fn parse_response<T>(line: &[u8], read: impl FnOnce(&mut Fields) -> Parsed<T>) -> Parsed<T> {
-    let value = serde_json::from_slice(line).map_err(|error| error.to_string());
+    let value = raft_json::from_slice(line).map_err(|error| error.to_string());
     let parsed = value.and_then(|value| object(value, read));
     parsed.map_err(|reason| format!("{reason}{RESPONSE}{:.300}", String::from_utf8_lossy(line)))
 }

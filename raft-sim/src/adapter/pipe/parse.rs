@@ -1,7 +1,7 @@
 //! Parses the JSON responses of a child process. `docs/reference/pipe.md` specifies the format.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use serde_json::{Map, Value};
+use raft_json::{Map, Value};
 
 use crate::host::{MessageKind as Kind, MessageLabel as Label, *};
 
@@ -28,7 +28,7 @@ impl Fields {
         name: &str,
         read: fn(Value) -> Parsed<T>,
     ) -> Parsed<Option<T>> {
-        let value = self.0.remove(name).filter(|value| !value.is_null());
+        let value = self.0.swap_remove(name).filter(|value| !value.is_null());
         value.map(read).transpose().map_err(|reason| format!("`{name}`: {reason}"))
     }
 
@@ -266,7 +266,7 @@ fn unknown_name(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use raft_json::json;
 
     use super::{object, work};
 

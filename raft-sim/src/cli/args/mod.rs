@@ -31,7 +31,7 @@ pub use run::RunMore;
 /// A deterministic fault simulator for Raft. It runs simulated clusters under network, disk and
 /// process faults generated from a seed, and checks safety, liveness and linearizability.
 #[derive(Debug, Parser)]
-#[command(name = "raft-sim", version, about, max_term_width = 100, arg_required_else_help = true)]
+#[command(name = "raft-sim", version, about, arg_required_else_help = true)]
 pub struct Arguments {
     /// The subcommand to run.
     #[command(subcommand)]

@@ -5,7 +5,7 @@
 
 use std::{fs, path::Path};
 
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 
 use crate::{
     cli::{args::CheckArgs, error::CliError, exit::Exit, print, progress::Stopwatch},

@@ -12,7 +12,7 @@ use std::{
     thread,
 };
 
-use serde_json::json;
+use raft_json::json;
 
 use crate::{
     cli::{
@@ -99,7 +99,7 @@ pub(super) fn run(args: &CheckArgs, runs: u64) -> Result<Exit, CliError> {
     };
 
     if args.output.json {
-        let each: serde_json::Map<_, _> = Subject::ALL
+        let each: raft_json::Map<_, _> = Subject::ALL
             .iter()
             .zip(&tallies)
             .map(|(subject, tally)| (subject.name().to_owned(), to_json(tally)))
@@ -174,7 +174,7 @@ fn describe_tally(tally: &Tally) -> String {
     )
 }
 
-fn to_json(tally: &Tally) -> serde_json::Value {
+fn to_json(tally: &Tally) -> raft_json::Value {
     json!({
         "histories": tally.histories,
         "illegal": tally.illegal,

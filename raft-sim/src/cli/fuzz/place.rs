@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use serde_json::Value;
+use raft_json::Value;
 
 use crate::{error::CliError, files};
 
@@ -32,7 +32,7 @@ pub(in crate::cli) fn claim(directory: &Path, report: &Value) -> Result<PathBuf,
             break;
         }
 
-        let existing = fs::read(&path).ok().and_then(|text| serde_json::from_slice(&text).ok());
+        let existing = fs::read(&path).ok().and_then(|text| raft_json::from_slice(&text).ok());
         let existing: Value = existing.unwrap_or_default();
         if is_same_campaign(&existing, report) {
             break;
@@ -85,7 +85,7 @@ fn has_ended(report: &Value) -> bool {
 mod tests {
     use std::fs;
 
-    use serde_json::{Value, json};
+    use raft_json::{Value, json};
 
     use super::claim;
 
@@ -102,7 +102,7 @@ mod tests {
         };
         let plan = |name: &str| {
             let text = fs::read(directory.path().join("out").join(name)).unwrap();
-            serde_json::from_slice::<Value>(&text).unwrap()["plan"].clone()
+            raft_json::from_slice::<Value>(&text).unwrap()["plan"].clone()
         };
 
         assert_eq!(claimed(&report(1, true)), "report.json");

@@ -14,8 +14,8 @@ use std::{
 
 use build::{Builder, Program};
 use patch::PatchFile;
+use raft_json::{Value, json};
 use raft_patch::Workspace;
-use serde_json::{Value, json};
 
 use crate::{
     cli::{
@@ -193,7 +193,7 @@ fn fuzz(
         return Err(failed(format!("it exited with {:?}: {stderr}", output.status.code())));
     }
 
-    let report: Value = serde_json::from_slice(&output.stdout)
+    let report: Value = raft_json::from_slice(&output.stdout)
         .map_err(|error| failed(format!("its report cannot be read: {error}")))?;
     let Some(finding) = report.pointer("/findings/0") else {
         if let Some(finding) = first_divergence(&report, &program.shell_command()) {
@@ -282,7 +282,7 @@ fn to_json(outcome: &Outcome) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use raft_json::json;
 
     use super::first_divergence;
 

@@ -64,7 +64,7 @@ pub(super) fn load(directory: &Path, wanted: &[String]) -> Result<Vec<PatchFile>
 fn parse(path: &Path, text: &str) -> Result<PatchFile, CliError> {
     let malformed = |why: String| CliError::Malformed { path: path.to_path_buf(), why };
     let table = text.parse::<toml::Table>().map_err(|error| malformed(error.to_string()))?;
-    let value = serde_json::to_value(table).map_err(|error| malformed(error.to_string()))?;
+    let value = raft_json::to_value(table).map_err(|error| malformed(error.to_string()))?;
     let patch: PatchFile = typed(&value).map_err(malformed)?;
 
     if !path.ends_with(patch.file_name()) {

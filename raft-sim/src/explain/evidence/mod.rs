@@ -29,8 +29,8 @@ pub(crate) mod steps;
 use core::cmp::Ordering;
 use std::collections::BTreeMap;
 
+use raft_json::{Map, Value};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
 
 pub(crate) use self::{
     field::{Field, FieldValue, Meaning, NEW_DISK_MARK},
@@ -217,19 +217,19 @@ pub(crate) struct Message {
 /// skipped.
 pub(crate) fn of(fields: &Map<String, Value>) -> impl Iterator<Item = Evidence> {
     let all = fields.get(FIELD).and_then(Value::as_str).unwrap_or_default();
-    all.lines().filter_map(|fact| serde_json::from_str(fact).ok())
+    all.lines().filter_map(|fact| raft_json::from_str(fact).ok())
 }
 
 /// Returns the evidence whose variant has the name `kind` in a trace, without parsing the rest.
 pub(crate) fn of_kind(fields: &Map<String, Value>, kind: &str) -> impl Iterator<Item = Evidence> {
     let all = fields.get(FIELD).and_then(Value::as_str).unwrap_or_default();
     let wanted = all.lines().filter(move |fact| fact.split('"').nth(1) == Some(kind));
-    wanted.filter_map(|fact| serde_json::from_str(fact).ok())
+    wanted.filter_map(|fact| raft_json::from_str(fact).ok())
 }
 
 /// Adds `fact` to the evidence in the fields of a trace line.
 pub(crate) fn append(fields: &mut Map<String, Value>, fact: &Evidence) {
-    let Ok(fact) = serde_json::to_string(fact) else { return };
+    let Ok(fact) = raft_json::to_string(fact) else { return };
     let all = match fields.get(FIELD).and_then(Value::as_str) {
         Some(earlier) => format!("{earlier}\n{fact}"),
         None => fact,

@@ -6,7 +6,7 @@
 
 use core::fmt::Debug;
 
-use serde_json::{Deserializer, Value};
+use raft_json::{Deserializer, Value};
 
 use crate::units::time;
 

@@ -8,7 +8,7 @@ use std::{
     ops::RangeInclusive,
 };
 
-use serde_json::Value;
+use raft_json::Value;
 
 use self::event::Event;
 use super::{

@@ -144,7 +144,7 @@ fn has_uninformed_voter(narrator: &Narrator<'_>, leader: u64) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Map, json};
+    use raft_json::{Map, json};
 
     use super::{Circumstance, Failure};
     use crate::{

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use serde_json::Value;
+use raft_json::Value;
 
 use super::{
     actions::NO_NODE,

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use raft_json::Value;
 
 use super::{
     cluster::{Cluster, NodeNow},

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use raft_json::{Map, json};
 use serde::Deserialize;
-use serde_json::{Map, json};
 
 use super::{
     Failure,
@@ -50,7 +50,7 @@ pub(super) fn extract(lines: &[Line], name: &str, generation: usize) -> Vec<Line
                 Evidence::GroupStep { group, generation: step_generation, line: step }
                     if group == name && step_generation == generation =>
                 {
-                    let Ok(step) = Line::deserialize(step) else { continue };
+                    let Ok(step) = Line::deserialize(&step) else { continue };
                     add_step(&mut parts, Line { i: line.i, ..step });
                 }
                 Evidence::InGroup { group, fact } if group == name => {
@@ -101,7 +101,7 @@ fn fault_at(parts: &mut [Line], at: Ns) -> Option<&mut Line> {
 }
 
 fn add_note(line: &mut Line, note: &str) {
-    if let Some(notes) = line.rest.entry("out").or_insert(json!([])).as_array_mut() {
+    if let Some(notes) = line.rest.entry("out".into()).or_insert(json!([])).as_array_mut() {
         notes.push(note.into());
     }
 }

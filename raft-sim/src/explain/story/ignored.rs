@@ -60,7 +60,7 @@ fn needs_reaction(history: &History<'_>, input: &Action) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::Map;
+    use raft_json::Map;
 
     use super::{History, inputs};
     use crate::{

@@ -69,7 +69,7 @@ pub mod words;
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use raft_json::Value;
 
 pub use account::{Account, Sentence};
 use actions::{Action, Kind, Narrator};

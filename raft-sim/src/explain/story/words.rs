@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use raft_json::Value;
 
 pub use crate::units::time;
 use crate::{

@@ -1,6 +1,6 @@
 //! Parses the values of the settings `regions.nodes`, `regions.clients` and `regions.links`.
 
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 
 use super::items;
 use crate::fuzz::recipe::nanoseconds;

@@ -21,10 +21,10 @@ mod settings;
 mod steps;
 mod times;
 
+use raft_json::{Value, json};
 pub use same::SameFailure;
 pub(crate) use search::{Attempt, Target};
 use search::{Grain, Pass, Search};
-use serde_json::{Value, json};
 
 use crate::{error::CliError, schedule::Schedule};
 

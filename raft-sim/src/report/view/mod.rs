@@ -6,7 +6,7 @@ mod bands;
 
 use std::{borrow::Cow, collections::BTreeMap};
 
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 
 use crate::{
     oracle::Rule,

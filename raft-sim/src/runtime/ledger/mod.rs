@@ -60,7 +60,7 @@ pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
 /// Returns an encoded `T` as JSON.
 fn show<T: Message>(encoded: &[u8]) -> String {
     let value = postcard::from_bytes::<T>(encoded).ok();
-    let text = value.and_then(|value| serde_json::to_string(&value).ok());
+    let text = value.and_then(|value| raft_json::to_string(&value).ok());
     let text = text.unwrap_or_else(|| format!("the bytes {encoded:?}"));
     match text.char_indices().nth(SHOWN_CHARS_MAX) {
         Some((end, _)) => format!("{}...", &text[..end]),

@@ -4,9 +4,9 @@
 
 use std::marker::PhantomData;
 
+use raft_json::Value;
 use raft_runtime::{Machine, Message};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use serde_json::Value;
 
 use super::{
     failure::{Cause, Checked},
@@ -86,7 +86,7 @@ impl Serialize for Outcome {
         if !out.is_human_readable() {
             return (self.digest, &self.text).serialize(out);
         }
-        match serde_json::from_str::<Value>(&self.text) {
+        match raft_json::from_str::<Value>(&self.text) {
             Ok(json) => json.serialize(out),
             Err(_) => self.text.serialize(out),
         }

@@ -1,6 +1,6 @@
 //! Locates the first difference between two runs of a script.
 
-use serde_json::Value;
+use raft_json::Value;
 
 use super::{
     run::{Observation, Transcript},
@@ -115,7 +115,7 @@ pub(super) fn pointer(a: &Value, b: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use raft_json::json;
 
     use super::pointer;
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fmt::Write as _};
 
-use serde_json::Value;
+use raft_json::Value;
 
 use super::{
     difference::{self, Part},

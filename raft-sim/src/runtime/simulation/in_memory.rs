@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use raft_core::rsm::{Serde, StateDigest, serde_format::value_digest};
+use raft_json::Value;
 use raft_runtime::{Applying, Format, Replicated, SessionId};
 use serde::{Serialize, de::DeserializeOwned};
-use serde_json::Value;
 
 use super::{
     failure::{Cause, Checked, call},

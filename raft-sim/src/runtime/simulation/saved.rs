@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use raft_json::Value;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::{
     case::Workload,
@@ -38,7 +38,7 @@ impl Saved {
     pub(super) fn run(schedule: &Schedule, workload: &Workload) -> Self {
         let text = document::write_schedule(schedule);
         let workload = workload.restricted_to(schedule);
-        Self::Run { schedule: serde_json::from_str(&text).unwrap_or_default(), workload }
+        Self::Run { schedule: raft_json::from_str(&text).unwrap_or_default(), workload }
     }
 
     /// Returns whether the failure is a difference between old and new code.
@@ -47,7 +47,7 @@ impl Saved {
     }
 
     pub(super) fn write(self, path: &Path) -> Result<(), String> {
-        let text = serde_json::to_vec_pretty(&File { simulation: VERSION, failure: self });
+        let text = raft_json::to_vec_pretty(&File { simulation: VERSION, failure: self });
         files::write(path, &text.map_err(|error| error.to_string())?)
             .map_err(|error| error.to_string())
     }
@@ -56,14 +56,14 @@ impl Saved {
     pub(super) fn read(path: &Path, types: &Types) -> Result<Self, String> {
         let text = std::fs::read(path).map_err(|error| error.to_string())?;
         let malformed = |error| format!("it is not a failure that `Simulation` saved: {error}");
-        let value: Value = serde_json::from_slice(&text).map_err(malformed)?;
+        let value: Value = raft_json::from_slice(&text).map_err(malformed)?;
         if let Some(version) = value["simulation"].as_u64()
             && version != u64::from(VERSION)
         {
             return Err(format!("it has format version {version}, not {VERSION}; update raft-sim"));
         }
 
-        let File { mut failure, .. } = serde_json::from_value(value).map_err(malformed)?;
+        let File { mut failure, .. } = raft_json::from_value(value).map_err(malformed)?;
         match &mut failure {
             Self::Script(script) => {
                 let commands = script.steps.iter_mut().filter_map(Step::command_mut);

@@ -4,9 +4,9 @@ use std::any::type_name;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use raft_core::rsm::serde_format::{Shape, value_digest};
+use raft_json::Value;
 use raft_runtime::{Message, Replicated};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
-use serde_json::Value;
 
 use super::{
     failure::{Cause, Checked, call},
@@ -87,7 +87,7 @@ pub(super) fn opaque(bytes: &[u8]) -> Value {
 }
 
 pub(super) fn json_of(value: &impl Serialize) -> Option<Value> {
-    serde_json::to_value(Sorted(value)).ok()
+    raft_json::to_value(Sorted(value)).ok()
 }
 
 impl Encoded {

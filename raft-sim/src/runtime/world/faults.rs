@@ -99,7 +99,7 @@ impl<A: Application> World<'_, A> {
 
         self.watch.begin(FAULT_EVENT_CODE, "fault", 0);
         let aimed = timed.fault.aimed_at(self.leader().map(|host| host as u64 + 1));
-        self.watch.field("fault", || serde_json::json!(aimed.as_ref().unwrap_or(&timed.fault)));
+        self.watch.field("fault", || raft_json::json!(aimed.as_ref().unwrap_or(&timed.fault)));
         self.watch.end();
 
         let word = self.fates.choose(choose::FAULT, timed.id, u64::MAX);

@@ -233,7 +233,7 @@ pub fn extended_schedule(plan: ExtendedPlan, seed: u64, system: &str) -> Schedul
         ops,
         faults,
         exceptions: Vec::new(),
-        unknown: serde_json::Map::new(),
+        unknown: raft_json::Map::new(),
         kept: crate::schedule::keep::Kept::default(),
         plan,
     };
@@ -511,6 +511,6 @@ mod tests {
     fn golden_plan() {
         let plan = plan("default", 0x00c0_ffee).unwrap();
         expect_test::expect_file!["../../../testdata/plans/rs1-default-00c0ffee.json"]
-            .assert_eq(&(serde_json::to_string_pretty(&plan).unwrap() + "\n"));
+            .assert_eq(&(raft_json::to_string_pretty(&plan).unwrap() + "\n"));
     }
 }

@@ -3,7 +3,7 @@
 use core::mem::discriminant;
 use std::path::Path;
 
-use serde_json::Value;
+use raft_json::Value;
 
 use crate::{
     files,
@@ -50,7 +50,7 @@ impl FileRole {
         }
 
         let text = files::read(path).unwrap_or_default();
-        let Ok(fields) = serde_json::from_str::<Value>(&text) else {
+        let Ok(fields) = raft_json::from_str::<Value>(&text) else {
             // A schedule with a syntax error must be read, so that the error is reported.
             return if mentions_part(&text) { Self::Schedule } else { Self::Doubtful };
         };

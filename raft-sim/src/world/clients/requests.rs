@@ -4,7 +4,7 @@
 //! retransmitted and only arrive late. Unknown outcomes therefore stay the exception.
 
 use raft_core::NodeId;
-use serde_json::json;
+use raft_json::json;
 
 use crate::{
     explain::evidence::{Evidence, plain},

@@ -2,7 +2,7 @@
 //! and its link can be partitioned or clogged.
 
 use raft_core::{NodeId, Term};
-use serde_json::json;
+use raft_json::json;
 
 use crate::{
     explain::evidence::Evidence,

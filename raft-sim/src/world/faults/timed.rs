@@ -4,7 +4,7 @@
 //! is the current leader, which is looked up when the fault starts. A fault that cannot be injected
 //! is counted as refused instead of being dropped silently.
 
-use serde_json::json;
+use raft_json::json;
 
 use crate::{
     explain::evidence::Evidence,

@@ -1,7 +1,7 @@
 //! Compares the views of a node, and encodes them for the run digest and the trace.
 
 use raft_core::{NodeId, Role};
-use serde_json::{Value, json};
+use raft_json::{Value, json};
 
 use crate::{
     digest::Digest,

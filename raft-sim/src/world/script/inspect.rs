@@ -2,7 +2,7 @@
 
 use raft_cluster::script::status_field;
 use raft_core::{LogIndex, LogPosition, NodeId, Role};
-use serde_json::json;
+use raft_json::json;
 
 use super::{Halt, PlayResult, Player, host_index};
 use crate::process::{NodeView, core::Core};

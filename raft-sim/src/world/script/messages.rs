@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_cluster::script::{Handling, Pattern, Shipping};
-use serde_json::json;
+use raft_json::json;
 
 use super::{Halt, PlayResult, Player, host_index};
 use crate::{

@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raft_cluster::script::{Command, Extension, RequestArguments, Scenario, Step};
 use raft_core::{Configuration, LogIndex, LogPosition, NodeId, Options, Term};
-use serde_json::json;
+use raft_json::json;
 
 use super::{Event, World, node::snapshots::SnapshotTransfer, phases::Stage};
 use crate::{

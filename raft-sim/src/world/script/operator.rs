@@ -2,7 +2,7 @@
 
 use raft_cluster::script::Fields;
 use raft_core::Input;
-use serde_json::json;
+use raft_json::json;
 
 use super::{Halt, PlayResult, Player, host_index, support};
 use crate::{

@@ -1,7 +1,7 @@
 //! Checks the page of `view`, with its durations and its outages, against the trace.
 
+use raft_json::Value;
 use raft_sim::{outcome::Line, report::view, story::words::time, trace::record::Trace};
-use serde_json::Value;
 
 use super::{clause, has_note, last_of, numbers, view_in};
 
@@ -24,7 +24,7 @@ pub(crate) fn page_data(trace: &Trace) -> Value {
 /// Returns the JSON from which the HTML `page` draws its run.
 pub(crate) fn embedded_data(page: &str) -> Value {
     let (_, rest) = page.split_once("id=\"run\">").unwrap();
-    serde_json::from_str(rest.split_once("</script>").unwrap().0).unwrap()
+    raft_json::from_str(rest.split_once("</script>").unwrap().0).unwrap()
 }
 
 fn list(value: &Value) -> &[Value] {
@@ -102,7 +102,7 @@ fn of_fault(band: &Value, lines: &[Line]) -> Vec<Claim> {
 fn facts(line: &Line, kind: &str) -> Vec<Value> {
     let all = line.rest.get("evidence").and_then(Value::as_str).unwrap_or_default();
     let wanted = all.lines().filter(|fact| fact[2..].starts_with(kind));
-    wanted.map(|fact| serde_json::from_str::<Value>(fact).unwrap()[kind].take()).collect()
+    wanted.map(|fact| raft_json::from_str::<Value>(fact).unwrap()[kind].take()).collect()
 }
 
 /// Returns whether a message from `from` to `to` was both sent and received inside `band`.

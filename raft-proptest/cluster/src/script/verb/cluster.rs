@@ -8,8 +8,8 @@ use raft_core::{
     Boot, ClusterId, Configuration, HardState, Incarnation, Input, LogIndex, LogPosition, Options,
     Output, SnapshotMeta, Term, TermRun,
 };
+use raft_json::Value;
 use serde::{Serialize, de::DeserializeOwned};
-use serde_json::Value;
 
 use super::{Verb, inspect::selected_nodes};
 use crate::script::{
@@ -71,7 +71,7 @@ pub(in crate::script) fn set_field<T: Serialize + DeserializeOwned>(
     key: &str,
     text: &str,
 ) -> Result<(), String> {
-    let mut json = serde_json::to_value(&*record).map_err(|error| error.to_string())?;
+    let mut json = raft_json::to_value(&*record).map_err(|error| error.to_string())?;
     let fields = json.as_object_mut().ok_or("the options do not serialise as an object")?;
     let name = key.replace('-', "_");
     let duration_name = format!("{name}_ns");
@@ -96,7 +96,7 @@ pub(in crate::script) fn set_field<T: Serialize + DeserializeOwned>(
     };
 
     fields.insert(name, value);
-    *record = serde_json::from_value(json).map_err(|error| error.to_string())?;
+    *record = raft_json::from_value(json).map_err(|error| error.to_string())?;
     Ok(())
 }
 

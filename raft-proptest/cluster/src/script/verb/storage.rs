@@ -4,7 +4,7 @@
 //! node never requested.
 
 use raft_core::{FetchFailure, Input, LogIndex, PersistAck, ReadEntries};
-use serde_json::Value;
+use raft_json::Value;
 
 use super::Verb;
 use crate::script::{
@@ -93,11 +93,11 @@ fn fail_write(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
 /// Returns `ack` with 1,000 added to the field named `key`. The fields of `PersistAck` are private,
 /// so the change is made on its serialised form.
 fn altered(ack: PersistAck, key: &str) -> Result<PersistAck, String> {
-    let mut json = serde_json::to_value(ack).map_err(|error| error.to_string())?;
+    let mut json = raft_json::to_value(ack).map_err(|error| error.to_string())?;
     let part = json.get_mut(key).ok_or(format!("a serialised PersistAck has no field {key}"))?;
     let number = part.as_u64().ok_or(format!("the field {key} of PersistAck is not a number"))?;
     *part = Value::from(number.wrapping_add(1_000));
-    serde_json::from_value(json).map_err(|error| error.to_string())
+    raft_json::from_value(json).map_err(|error| error.to_string())
 }
 
 fn wrong_ack(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {

@@ -1,7 +1,7 @@
 //! Checks the steps of the named groups' replicas with the same oracles as those of the main group.
 
 use raft_core::{Incarnation, LogIndex, Node, NodeId, driver::MemoryLog};
-use serde_json::json;
+use raft_json::json;
 
 use super::super::{World, host_of, oracles, rollback::Suspect, tapes::Tape};
 use crate::{

@@ -197,7 +197,7 @@ fn listed_exceptions_hold_and_unmet_ones_are_counted() {
     schedule.exceptions = vec![
         exception(id),
         exception(elsewhere),
-        Exception::Unknown(serde_json::json!({"kind": "gamma-ray"})),
+        Exception::Unknown(raft_json::json!({"kind": "gamma-ray"})),
     ];
 
     let mut fates = Fates::new(&schedule, false);

@@ -1,0 +1,4 @@
+//! The tests of `raft-json`.
+
+mod features;
+mod values;
