@@ -8,7 +8,7 @@ use bytes::Bytes;
 use raft_core::rsm::{Encoding, Syntax, serde_format::Shape};
 use serde::{Deserialize, Serialize};
 
-use super::{conflict, decode, digest, encode_within, shape_of, shared};
+use super::{decode, digest, encode_within, shape_of, shared};
 use crate::Replicated;
 
 /// The types of a server or a client. New fields may only be appended.
@@ -72,23 +72,39 @@ impl Interface {
 
     /// Returns the terms on which a client with this interface can use `server`.
     pub(crate) fn agree_with(&self, server: &Self) -> Agreement {
-        let encoding = if server.reads_cbor { Syntax::Cbor } else { Syntax::PrefixedCbor };
-        let in_cbor =
-            Agreement { id: server.id, encoding, write_conflict: None, read_conflict: None };
-        if server.encoding != Encoding::Postcard || self.encoding.at(1) != Encoding::Postcard {
-            return in_cbor;
+        let cbor = if server.reads_cbor { Syntax::Cbor } else { Syntax::PrefixedCbor };
+        let is_same_version = self.version == server.version;
+
+        if server.encoding == Encoding::Postcard && self.encoding.at(1) == Encoding::Postcard {
+            let agreement = self.compare(server, Syntax::Postcard, Shape::conflict_with);
+            let has_conflict =
+                agreement.write_conflict.is_some() || agreement.read_conflict.is_some();
+            // Calls must succeed during a rolling upgrade, so other types are then matched by their names.
+            if is_same_version || !has_conflict {
+                return agreement;
+            }
         }
+
+        if is_same_version {
+            self.compare(server, cbor, Shape::difference_from)
+        } else {
+            Agreement { id: server.id, encoding: cbor, write_conflict: None, read_conflict: None }
+        }
+    }
+
+    /// Returns the terms for `encoding`, with the conflicts that `find` describes between two shapes.
+    fn compare(
+        &self,
+        server: &Self,
+        encoding: Syntax,
+        find: fn(&Shape, &Shape) -> Option<String>,
+    ) -> Agreement {
+        let conflict = |name, ours, theirs| Some(format!("in {name}, {}", find(ours, theirs)?));
 
         let write_conflict = conflict("`Command`", &self.command, &server.command)
             .or_else(|| conflict("`Reply`", &self.reply, &server.reply));
         let read_conflict = conflict("`Query`", &self.query, &server.query)
             .or_else(|| conflict("`Answer`", &self.answer, &server.answer));
-
-        // Calls must succeed during a rolling upgrade, so other types are then matched by their names.
-        let has_conflict = write_conflict.is_some() || read_conflict.is_some();
-        if has_conflict && self.version != server.version {
-            return in_cbor;
-        }
-        Agreement { id: server.id, encoding: Syntax::Postcard, write_conflict, read_conflict }
+        Agreement { id: server.id, encoding, write_conflict, read_conflict }
     }
 }

@@ -194,6 +194,12 @@ impl<const V: u32> Machine for Versioned<V> {
 #[test]
 fn each_group_is_raised_to_the_version_that_all_its_members_have() {
     let hosts = Hosts::start(2, |config| config);
+    for name in ["upgraded", "mixed"] {
+        let first = [1, 2].map(|id| hosts.host(id).group(name, Versioned::<1>).unwrap());
+        first.iter().for_each(|replica| assert_eq!(replica.write(()).wait().unwrap(), 1));
+        first.iter().for_each(|replica| replica.shutdown().wait().unwrap());
+    }
+
     let upgraded = [1, 2].map(|id| hosts.host(id).group("upgraded", Versioned::<3>).unwrap());
     let mixed = hosts.host(1).group("mixed", Versioned::<3>).unwrap();
     hosts.host(2).group("mixed", Versioned::<2>).unwrap();

@@ -401,7 +401,6 @@ fn a_named_group_is_compared_while_it_is_awake_and_is_not_woken_for_that() {
 
 #[tokio::test]
 async fn the_only_server_notices_after_a_crash_that_apply_is_not_deterministic() {
-    let log = Log::capture();
     let [original, copy] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let start_in = |directory: &std::path::Path| {
         let config = Config::new().data(directory).listen("127.0.0.1:0").call_timeout(LONG_TIMEOUT);
@@ -415,5 +414,6 @@ async fn the_only_server_notices_after_a_crash_that_apply_is_not_deterministic()
         std::fs::copy(file.path(), copy.path().join(file.file_name())).unwrap();
     }
 
-    await_line(&start_in(copy.path()), &log, "before its restart").await;
+    let error = start_in(copy.path()).stopped().timeout(LONG_TIMEOUT).await.unwrap_err();
+    assert!(error.to_string().contains("that version 1 has recorded"), "{error}");
 }

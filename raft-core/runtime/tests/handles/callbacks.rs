@@ -10,7 +10,7 @@ use std::{
 
 use raft_core::rsm::{HostFailure, Refusal, Serde};
 use raft_runtime::{
-    Applying, Error, Handle, Health, Machine, Maintenance, Never, ReadLevel, Result,
+    Applying, Encoding, Error, Handle, Health, Machine, Maintenance, Never, ReadLevel, Result,
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
@@ -100,6 +100,8 @@ impl Machine for Mirror {
     type Reply = Faulty;
     type Query = Faulty;
     type Answer = Faulty;
+    /// Postcard cannot read [`Faulty::Json`].
+    const ENCODING: Encoding = Encoding::Postcard;
 
     fn apply(&mut self, _: &Applying, command: Faulty) -> Faulty {
         self.applied += 1;

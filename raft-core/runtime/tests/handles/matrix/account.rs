@@ -25,6 +25,9 @@ pub(super) trait Form:
 {
     const HAS_DATABASE: bool;
 
+    /// This form at application version 1.
+    type Older: Form;
+
     /// Starts a server whose main group replicates the account.
     fn start(config: Config, database: &Database) -> Result<Handle<Self>>;
 
@@ -59,19 +62,19 @@ pub(super) enum Query {
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct Account {
+pub(super) struct Account<const VERSION: u32 = 2> {
     total: u64,
     present: BTreeSet<SessionId>,
     reset_at_ns: Option<u64>,
 }
 
-impl Machine for Account {
+impl<const VERSION: u32> Machine for Account<VERSION> {
     type Command = Command;
     type Reply = u64;
     type Query = Query;
     type Answer = u64;
 
-    const VERSION: u32 = 2;
+    const VERSION: u32 = VERSION;
 
     fn apply(&mut self, at: &Applying, command: Command) -> u64 {
         match command {
@@ -127,8 +130,10 @@ impl Machine for Account {
     }
 }
 
-impl Form for Account {
+impl<const VERSION: u32> Form for Account<VERSION> {
     const HAS_DATABASE: bool = false;
+
+    type Older = Account<1>;
 
     fn start(config: Config, _: &Database) -> Result<Handle<Self>> {
         raft_runtime::start(config, Self::default())
@@ -178,28 +183,28 @@ impl Database {
         self.bytes().map(|bytes| postcard::from_bytes(&bytes).unwrap())
     }
 
-    fn begin(&self) -> Transaction {
+    fn begin<const VERSION: u32>(&self) -> Transaction<VERSION> {
         let account = self.latest_commit().map(|commit| commit.account).unwrap_or_default();
         Transaction { account, database: self.clone() }
     }
 }
 
-pub(super) type AccountOnDisk = OnDisk<Transaction>;
+pub(super) type AccountOnDisk = OnDisk<Transaction<2>>;
 
 /// The open transaction of a [`Database`].
-pub(super) struct Transaction {
+pub(super) struct Transaction<const VERSION: u32> {
     account: Account,
     database: Database,
 }
 
-impl DiskMachine for Transaction {
+impl<const VERSION: u32> DiskMachine for Transaction<VERSION> {
     type Command = Command;
     type Reply = u64;
     type Query = Query;
     type Answer = u64;
     type Export = iter::Once<DiskResult<Vec<u8>>>;
 
-    const VERSION: u32 = Account::VERSION;
+    const VERSION: u32 = VERSION;
 
     fn apply(&mut self, at: &Applying, command: Command) -> DiskResult<u64> {
         Ok(self.account.apply(at, command))
@@ -249,16 +254,18 @@ impl DiskMachine for Transaction {
     }
 
     fn needs(command: &Command) -> u32 {
-        Account::needs(command)
+        <Account>::needs(command)
     }
 
     fn scope(query: &Query) -> Scope {
-        Account::scope(query)
+        <Account>::scope(query)
     }
 }
 
-impl Form for AccountOnDisk {
+impl<const VERSION: u32> Form for OnDisk<Transaction<VERSION>> {
     const HAS_DATABASE: bool = true;
+
+    type Older = OnDisk<Transaction<1>>;
 
     fn start(config: Config, database: &Database) -> Result<Handle<Self>> {
         raft_runtime::start_on_disk(config, database.begin())

@@ -95,7 +95,7 @@ fn the_status_shows_every_server_and_an_upgrade_needs_them_all<M: Form>(kind: Ki
 }
 
 fn a_new_command_is_accepted_once_the_version_is_raised<M: Form>(kind: Kind) {
-    let mut cluster = Cluster::<M>::ready(kind);
+    let mut cluster = Cluster::<M>::upgraded(kind);
     let client = cluster.client(1);
     let error = client.write(Command::ReportVersion).wait().unwrap_err();
     assert!(matches!(error, Error::Rejected(Never::Version { needs: 2, version: 1 })), "{error}");

@@ -110,6 +110,19 @@ impl<M: Form> Cluster<M> {
         cluster
     }
 
+    /// Starts three voters in a group that their older version has created.
+    pub(super) fn upgraded(kind: Kind) -> Self {
+        let mut older = Cluster::<M::Older>::ready(kind);
+        older.stop(&ALL);
+
+        let mut cluster = Self::stopped(kind);
+        std::mem::swap(&mut cluster.slots, &mut older.slots);
+        std::mem::swap(&mut cluster.directory, &mut older.directory);
+        cluster.start(&ALL);
+        cluster.await_total(0);
+        cluster
+    }
+
     /// Starts the voters 1 and 2, and a server 3 that waits until it is added.
     pub(super) fn with_spare(kind: Kind) -> Self {
         let mut cluster = Self::stopped(kind);

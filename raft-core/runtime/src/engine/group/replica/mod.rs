@@ -652,6 +652,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     }
 
     fn final_state(&self) -> Option<FinalStateJob> {
+        // A restart may repair a state that is known to be wrong.
+        if self.comparer.alarm().distrusts_own_state(self.server.node()) {
+            return None;
+        }
         let machine = Arc::clone(self.comparable_machine()?);
         Some(Box::new(move || Some(lock(&machine).final_state()?.encode())))
     }
