@@ -73,8 +73,9 @@ fn a_restart_of_all_servers_loses_only_the_outage() {
 
 #[test]
 fn idle_groups_keep_their_time() {
-    for hosts in [1, 3] {
-        let names = || (0..60).map(|number| format!("clock {number}"));
+    // The lone host leads more groups than one round wakes.
+    for (hosts, groups) in [(1, 60), (3, 6)] {
+        let names = move || (0..groups).map(|number| format!("clock {number}"));
         let cluster = ClusterBuilder::new(hosts).start_with_groups(move |host| {
             names().try_for_each(|name| host.group(name, Clock).map(drop))
         });
