@@ -626,7 +626,11 @@ impl<M: Format> ProtocolHalf<M> {
             return;
         }
 
-        if let (Some(terms), (None, _)) = (terms, self.rules.next(term)) {
+        // A restored group may have the rules already, and lack only the version.
+        let (rules, version) = self.rules.next(term);
+        if let Some(terms) = terms
+            && (rules.is_none() || terms.version > version.max(self.version))
+        {
             let adopt = Adopt::new(terms, M::ENCODING);
             if self.node.propose(now, adopt_entry(adopt)).is_ok() {
                 self.rules.on_appended(term, adopt);

@@ -113,13 +113,11 @@ impl RulesInLog {
     /// Returns the rules for the next entry of the leader of `term`, and the lowest application version
     /// at that entry.
     pub(super) fn next(&self, term: Term) -> (Option<Adopted>, u32) {
-        match (self.applied, self.appended) {
-            (None, Some((appended_in, Adopt { version, has_only_cbor })))
-                if appended_in == term =>
-            {
-                (Some(Adopted { has_only_cbor, has_types: false }), version)
+        match self.appended {
+            Some((appended_in, Adopt { version, has_only_cbor })) if appended_in == term => {
+                (self.applied.or(Some(Adopted { has_only_cbor, has_types: false })), version)
             }
-            (applied, _) => (applied, FIRST_VERSION),
+            _ => (self.applied, FIRST_VERSION),
         }
     }
 

@@ -114,7 +114,7 @@ impl RecordedTypes {
             data.check_initial_state::<F>(history, schema)?;
         }
         // A server that its peers have rejected has no data, and must be able to start with other types.
-        let has_data = !data.journal.log().configuration().is_blank();
+        let has_data = data.journal.log().snapshot().is_some();
         if let Some(conflict) =
             recorded.filter(|_| has_data).and_then(|old| schema.version_conflict(old))
         {

@@ -172,11 +172,9 @@ impl Host {
 
     /// Lets the leader adopt the rules, once all `members` are known to run a release that has them.
     fn offer_rules(&mut self, members: &[NodeId]) {
-        if self.main.group.has_rules() {
-            if let Some(groups) = &mut self.named {
-                groups.on_hosts_have_rules();
-            }
-            return;
+        let has_rules = self.main.group.has_rules();
+        if has_rules && let Some(groups) = &mut self.named {
+            groups.on_hosts_have_rules();
         }
 
         // A member that has not taken part in the bootstrap may become the first leader.
@@ -192,7 +190,8 @@ impl Host {
             })
         });
 
-        let is_supported = !members.is_empty() && self.version_with_rules(members).is_some();
+        let is_supported =
+            !has_rules && !members.is_empty() && self.version_with_rules(members).is_some();
         let terms = self.record.founding.or(is_supported.then_some(Adoption::EXISTING));
         self.main.group.offer_rules(terms);
     }
