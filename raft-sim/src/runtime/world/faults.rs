@@ -214,7 +214,7 @@ impl<A: Application> World<'_, A> {
 
     /// Upgrades the other servers too, if all initial members of a new cluster have the new code.
     fn expect_newest_version(&mut self, down_ns: Ns) {
-        let voters = usize::from(self.schedule.plan.voters);
+        let voters = self.schedule.plan.voters as usize;
         if !self.servers.iter().take(voters).all(|server| server.is_upgraded) {
             return;
         }
