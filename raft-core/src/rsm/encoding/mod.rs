@@ -91,8 +91,8 @@ impl Encoding {
 pub enum Syntax {
     /// Postcard.
     Postcard,
-    /// The CBOR of release 0.2.0, which starts with the tag "self-described CBOR".
+    /// The first form of CBOR, which release 0.2.0 reads.
     PrefixedCbor,
-    /// The CBOR of later releases.
+    /// The second form of CBOR.
     Cbor,
 }

@@ -65,7 +65,7 @@ pub(super) struct Replay<F: Format> {
 
 /// A draft, and where its state comes from.
 pub(super) enum Source {
-    Replay(Draft, Base, Snapshots),
+    Replay(Draft, Box<Base>, Snapshots),
     Encoded(Draft, Result<Vec<u8>, FormatError>),
 }
 
@@ -127,7 +127,7 @@ impl SnapshotBuilder {
     ) -> ControlFlow<Ending<F>, GroupOutput> {
         let work = match stage {
             Stage::Source(Source::Replay(draft, base, files)) => {
-                work::<F>(Queue::Upkeep, group, move || load(draft, base, files))
+                work::<F>(Queue::Upkeep, group, move || load(draft, *base, files))
             }
             Stage::Read(replay) => {
                 let on_log = move |storage: Arc<Mutex<Storage>>| {
@@ -186,7 +186,7 @@ impl Source {
         match base {
             // An export replaces a corrupt snapshot at the same index.
             Some(base) if base.snapshot.meta.index() < draft.index() && is_whole() => {
-                Self::Replay(draft, *base, files.reopen())
+                Self::Replay(draft, base, files.reopen())
             }
             _ => Self::encode(draft, machine),
         }
