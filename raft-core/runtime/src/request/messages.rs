@@ -65,8 +65,8 @@ pub(crate) enum Request<M: Machine> {
 pub struct Applied<C, R> {
     /// The term in which this server reports the command as the leader.
     pub term: Term,
-    /// The log index of the command. It is the same on every server, so use it to deduplicate side
-    /// effects.
+    /// The [`Applying::index`](crate::Applying::index) of the command. It is the same on every server,
+    /// so use it to deduplicate side effects.
     pub index: LogIndex,
     /// The session that submitted the command, if any.
     pub session: Option<SessionId>,

@@ -20,7 +20,7 @@ use crate::{
     schema::{self, GroupEncoding, Schema},
 };
 
-/// The number of other application versions whose state's shape is remembered.
+/// The number of other application versions whose types are remembered.
 const OTHER_STATES_MAX: usize = 4;
 
 const DECODE_COMMANDS: &str = "New code must still decode every old command. With CBOR, give a new \
@@ -58,6 +58,8 @@ struct History {
     /// The digest of the state before the first command, if it is known.
     initial: Option<u64>,
     schema: Schema,
+    /// The schemas of the other versions that have run the replica since release 0.3.0.
+    other_schemas: BTreeMap<u32, Schema>,
 }
 
 /// The data that a state machine is about to take over.
@@ -75,6 +77,17 @@ pub(crate) struct StoredData<'a, R> {
 }
 
 impl RecordedTypes {
+    /// Fails if the replica in `dir` has been run with other types under the version of `schema`.
+    pub(crate) fn check_version(&self, schema: &Schema, dir: &str) -> Result<(), StoreError> {
+        let Some(history) = schema::decode::<History>(&self.history) else { return Ok(()) };
+        let recorded = history.other_schemas.get(&schema.version).unwrap_or(&history.schema);
+
+        match schema.version_conflict(recorded) {
+            Some(cause) => Err(StoreError::OtherTypes { dir: dir.into(), cause }),
+            None => Ok(()),
+        }
+    }
+
     /// Checks that `F`, which has `schema`, may take over `data`, and returns the record that replaces this one.
     pub(crate) fn succeed<F: Format>(
         &self,
@@ -115,10 +128,8 @@ impl RecordedTypes {
         }
         // A server that its peers have rejected has no data, and must be able to start with other types.
         let has_data = data.journal.log().snapshot().is_some();
-        if let Some(conflict) =
-            recorded.filter(|_| has_data).and_then(|old| schema.version_conflict(old))
-        {
-            return Err(data.other_types(conflict));
+        if has_data {
+            self.check_version(schema, &data.dir)?;
         }
 
         Ok(Self { machine, history: History::after(history, schema, data.initial).encode() })
@@ -128,16 +139,20 @@ impl RecordedTypes {
 impl History {
     fn after(earlier: Option<Self>, schema: &Schema, initial: Option<u64>) -> Self {
         let mut other_states = BTreeMap::new();
+        let mut other_schemas = BTreeMap::new();
         if let Some(earlier) = earlier {
             other_states = earlier.other_states;
-            other_states.insert(earlier.schema.version, earlier.schema.state);
+            other_schemas = earlier.other_schemas;
+            other_states.insert(earlier.schema.version, earlier.schema.state.clone());
+            other_schemas.insert(earlier.schema.version, earlier.schema);
         }
 
         other_states.remove(&schema.version);
         while other_states.len() > OTHER_STATES_MAX {
             other_states.pop_first();
         }
-        Self { other_states, initial, schema: schema.clone() }
+        other_schemas.retain(|version, _| other_states.contains_key(version));
+        Self { other_states, initial, schema: schema.clone(), other_schemas }
     }
 
     fn encode(&self) -> Bytes {

@@ -97,6 +97,7 @@ fn a_request_that_the_servers_cannot_decode_is_rejected() {
         type Reply = u64;
         type Query = NewerQuery;
         type Answer = u64;
+        const VERSION: u32 = 2;
 
         fn apply(&mut self, _: &Applying, _: NewerCommand) -> u64 {
             unreachable!("a client applies nothing")

@@ -29,8 +29,8 @@ pub enum Encoding {
     /// Postcard until the group's application version is raised to this one, and CBOR from then on.
     /// It moves an existing group to CBOR in a rolling upgrade.
     CborSince(u32),
-    /// CBOR for a new group. An existing group keeps its encoding, which is postcard if release 0.2.0
-    /// or an older one has created it. This is the default.
+    /// CBOR for a new group. An existing group keeps the encoding that it has had without this
+    /// setting, which was postcard up to release 0.2.0. This is the default.
     Auto,
 }
 

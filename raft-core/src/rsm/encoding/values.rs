@@ -40,7 +40,7 @@ impl Role {
 
 impl Encoding {
     /// Encodes a state, for [`Machine::to_older`](crate::rsm::Machine::to_older).
-    /// [`Encoding::CborSince`] writes CBOR.
+    /// [`Encoding::CborSince`] and [`Encoding::Auto`] write CBOR.
     ///
     /// # Errors
     /// Returns [`FormatError::Unsupported`] if this encoding cannot represent `state`.
@@ -49,7 +49,7 @@ impl Encoding {
     }
 
     /// Decodes a state, for [`Machine::from_older`](crate::rsm::Machine::from_older).
-    /// [`Encoding::CborSince`] reads CBOR.
+    /// [`Encoding::CborSince`] and [`Encoding::Auto`] read CBOR.
     ///
     /// # Errors
     /// Returns a [`FormatError`] if `bytes` is not a `T` in this encoding, or has a part that a `T`

@@ -121,15 +121,17 @@ impl<M: Format> MachineHalf<M> {
         }
     }
 
-    /// Like [`MachineHalf::run`], but lets a request for a snapshot fail.
+    /// Like [`MachineHalf::run`], for a state that may be wrong. A snapshot or a query fails.
     #[doc(hidden)]
-    pub fn run_without_snapshots(&mut self, job: Job<M>) {
-        if let Task::Capture { id, .. } = job.0 {
-            self.has_changed = true;
-            self.fail_capture(id);
-        } else {
-            self.run(job);
+    pub fn run_unverified(&mut self, job: Job<M>) {
+        match job.0 {
+            Task::Capture { id, .. } => self.fail_capture(id),
+            Task::Answer(ReadyQuery { ticket, .. }) => {
+                self.reject_read(ticket, ReadFailure::ApplyHalted);
+            }
+            _ => return self.run(job),
         }
+        self.has_changed = true;
     }
 
     /// Returns the next event, if any.

@@ -26,12 +26,12 @@ codec!(enum CounterCommand { 0 Add(amount), 1 Set(value) });
 
 impl Machine for Counter {
     type Command = CounterCommand;
-
-    const ENCODING: Encoding = Encoding::Postcard;
     /// The value of the counter after the command.
     type Reply = i64;
     type Query = ();
     type Answer = i64;
+
+    const ENCODING: Encoding = Encoding::Postcard;
 
     fn apply(&mut self, _: &Applying, command: CounterCommand) -> i64 {
         self.value = match command {

@@ -204,12 +204,12 @@ impl Locks {
 impl Machine for Locks {
     type Command = LockCommand;
     type Reply = LockReply;
-
-    const ENCODING: Encoding = Encoding::Postcard;
     /// The name of the lock to look up.
     type Query = Bytes;
     /// The lock's holder and waiters, or `None` if it is free.
     type Answer = Option<LockState>;
+
+    const ENCODING: Encoding = Encoding::Postcard;
 
     fn apply(&mut self, at: &Applying, command: LockCommand) -> LockReply {
         let reply = match (command, at.session) {

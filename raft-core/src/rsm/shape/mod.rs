@@ -101,13 +101,6 @@ impl Shape {
     pub fn needs_names(&self) -> bool {
         self.nodes.iter().any(|node| node.kind == Kind::Untyped)
     }
-
-    /// Returns whether the shape shows every part of the type.
-    #[must_use]
-    pub fn is_complete(&self) -> bool {
-        let mut members = self.nodes.iter().flat_map(|node| &node.members);
-        !self.needs_names() && members.all(|member| member.node.is_some())
-    }
 }
 
 /// A member that has not been probed yet.

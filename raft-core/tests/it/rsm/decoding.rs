@@ -7,7 +7,7 @@ use raft_core::{
         Answer, CallId, Never, Request, Tag,
         protocol::{Frame, FrameOf, Garbage},
     },
-    rsm::{Applying, Codec, Format, Machine, Reader, Response, Serde, Write},
+    rsm::{Applying, Codec, Encoding, Format, Machine, Reader, Response, Serde, Write},
     wire::CursorError,
 };
 use serde::{Deserialize, Serialize};
@@ -49,6 +49,7 @@ impl Machine for Chain {
     type Reply = ();
     type Query = ();
     type Answer = ();
+    const ENCODING: Encoding = Encoding::Postcard;
     fn apply(&mut self, _: &Applying, _: Self) {}
     fn query(&self, (): ()) {}
 }

@@ -376,6 +376,7 @@ impl<T> Machine for Keeper<T> {
     type Reply = ();
     type Query = ();
     type Answer = ();
+    const ENCODING: Encoding = Encoding::Postcard;
 
     fn apply(&mut self, _: &Applying, command: T) {
         self.0.push(command);

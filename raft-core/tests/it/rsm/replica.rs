@@ -594,7 +594,7 @@ impl raft_core::rsm::Codec for Sum {
 mod serde_attributes {
     use super::*;
     use raft_core::{
-        rsm::{FormatError, Reader},
+        rsm::{Encoding, FormatError, Reader},
         wire::CursorError,
     };
 
@@ -665,6 +665,7 @@ mod serde_attributes {
         type Reply = ();
         type Query = ();
         type Answer = ();
+        const ENCODING: Encoding = Encoding::Postcard;
         fn apply(&mut self, _: &Applying, _: T) {}
         fn query(&self, (): ()) {}
     }

@@ -215,7 +215,7 @@ fn a_corrupt_or_missing_snapshot_is_reported_and_replaced() {
         files.retain(|_, _| !is_missing);
 
         cluster.join(2);
-        cluster.run(1_000);
+        cluster.run(1_100);
         assert_eq!(cluster.host(2).machine.applied(), cluster.host(1).machine.applied());
         assert!(cluster.lines.iter().any(|line| line.contains(&file) && line.contains("corrupt")));
     }

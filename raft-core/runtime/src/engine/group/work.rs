@@ -62,6 +62,7 @@ pub(super) struct MachineWorker<F: Format> {
     describes: bool,
     /// The state before the restart, until the state machine has reached its entry.
     expected: Option<FinalState>,
+    applied_at_start: LogIndex,
     /// The application version whose recorded types have been checked.
     checked_version: Option<u32>,
     /// Set if the state is known to be wrong. The record of the earlier state is then kept.
@@ -101,6 +102,7 @@ const fn database_error(failure: HostFailure) -> Error {
 impl<F: Format> MachineWorker<F> {
     pub(super) fn new(machine: MachineHalf<F>, files: Snapshots, schema: Arc<Schema>) -> Self {
         Self {
+            applied_at_start: machine.applied(),
             machine,
             files,
             schema,
@@ -195,14 +197,17 @@ impl<F: Format> MachineWorker<F> {
             // The earlier state may include the effect of the skipped entry.
             self.expected = None;
         }
-        if self.expected.is_none() {
+        // The state at the start needs no check, so it can serve local reads without a majority.
+        let is_unchanged =
+            self.machine.applied() == self.applied_at_start && job.output().is_none();
+        if self.expected.is_none() || is_unchanged {
             self.run_job(job);
             return Ok(());
         }
 
-        // A snapshot would make a wrong state permanent.
+        // A query would return a wrong state, and a snapshot would make it permanent.
         let (head, tail) = job.split_after(final_index);
-        let result = contain(|| self.machine.run_without_snapshots(head));
+        let result = contain(|| self.machine.run_unverified(head));
         recover(&mut self.machine, result);
         self.compare_if_due()?;
 

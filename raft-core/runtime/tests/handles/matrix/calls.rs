@@ -87,7 +87,7 @@ fn an_oversized_command_is_rejected_and_later_writes_succeed<M: Form>(kind: Kind
     add(&cluster.server(1), 5);
 
     for handle in [cluster.server(1), cluster.client(1)] {
-        for bytes in [9 << 20, 17 << 20] {
+        for bytes in [600 << 10, 2 << 20] {
             let error = handle.write(command_of(bytes)).wait().unwrap_err();
             assert!(matches!(error, Error::Rejected(Never::TooLarge { .. })), "{error}");
         }

@@ -184,6 +184,8 @@ impl<M: Form> Cluster<M> {
             .listener(self.slots[&id].listener.try_clone().unwrap())
             .election_timeout(Duration::from_millis(200))
             .link_timeout(LINK_TIMEOUT)
+            // Larger frames would outlast the election timeout in a build without optimisation.
+            .frame_bytes_max(1 << 20)
             .call_timeout(LONG_TIMEOUT)
             .options(|options| {
                 options.snapshot_entries = self.snapshot_interval;

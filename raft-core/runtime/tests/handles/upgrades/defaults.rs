@@ -81,7 +81,24 @@ fn a_server_with_other_types_under_the_same_version_does_not_start() {
         "in the state, `bonus` is new. Raise `Machine::VERSION`",
     );
     assert_error(site.start::<OtherCommands>(1), "in `Command`, `Withdraw` has another position");
-    assert_eq!(site.start::<Second>(1).unwrap().read(()).wait().unwrap(), 5);
+
+    let second = site.start::<Second>(1).unwrap();
+    assert_eq!(second.read(()).wait().unwrap(), 5);
+    second.shutdown().wait().unwrap();
+    assert_error(site.start::<Replaced>(1), "`bonus` is new");
+
+    let rolled_back = site.start::<Usual>(1).unwrap();
+    assert_eq!(rolled_back.read(()).wait().unwrap(), 5);
+}
+
+#[test]
+fn the_difference_is_named_although_the_snapshot_does_not_load() {
+    let site = Site::new(1);
+    let server = site.start::<Usual>(1).unwrap();
+    take_snapshot(&server);
+    server.shutdown().wait().unwrap();
+
+    assert_error(site.start::<Replaced>(1), "in the state, `bonus` is new");
 }
 
 #[test]

@@ -119,9 +119,8 @@ fn a_peer_with_incompatible_types_gets_no_entries() {
     let config = Config::new().id(2).in_memory().listen("n2").join(["n1"]);
     let config = config.transport(site.network.clone());
     let incompatible = raft_runtime::start(config, SwappedCommands::default()).unwrap();
-    incompatible.sleep(4 * SHORT_TIMEOUT).wait().unwrap();
 
-    assert_eq!(incompatible.health().wait().unwrap(), Health::NotMember);
+    assert_error(incompatible.stopped().timeout(LONG_TIMEOUT).wait(), "n1 has incompatible types");
     assert_eq!(server.write(Command::Deposit(1)).wait().unwrap(), 6);
 }
 

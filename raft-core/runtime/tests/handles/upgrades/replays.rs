@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use raft_runtime::{Applying, Machine, Runtime};
+use raft_runtime::{Applying, Machine, ReadLevel, Runtime};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Command, Site, Usual, amount, assert_error, await_local_balance, take_snapshot};
@@ -30,7 +30,9 @@ fn a_server_whose_replay_reaches_other_values_stops_and_keeps_its_data() {
             options.apply_inflight_entries_max = 1;
         });
         let server = raft_runtime::start(config, ChargesAFee::default()).unwrap();
-        assert!(server.read(()).wait().is_err());
+        while let Ok(balance) = server.read(()).level(ReadLevel::Local).wait() {
+            assert_eq!(balance, 0, "only the initial state may be served");
+        }
         assert_error(server.stopped().timeout(LONG_TIMEOUT).wait(), DIFFERS);
     }
 

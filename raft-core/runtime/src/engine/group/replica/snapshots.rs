@@ -31,6 +31,11 @@ impl<F: Format + Replicated + Send> Replica<F> {
             return Task::Core(MachineTask::Run(job));
         }
 
+        // A replay would not reach the state of a replica that differs, which an operator may want to keep.
+        if self.comparer.alarm().has_difference(self.server.node()) {
+            return Task::Snapshot(job, None);
+        }
+
         let log_bytes = self.server.node().bytes_since_snapshot();
         Task::Snapshot(job, self.builder.base(self.server.journal().snapshot(), log_bytes))
     }

@@ -3,16 +3,19 @@
 use raft_core::{Input, Instant, NodeId};
 
 use super::Host;
-use crate::engine::{
-    Access, ConnectionId, Defence, Identity, Level,
-    host::{
-        admission::{Admission, may_be},
-        claims::remember_claim,
-        handles, replaced, rival,
-    },
-    network::{
-        Closed, Failure, FailureKind, Network,
-        frame::{Control, Greeting, PREFACE},
+use crate::{
+    Error,
+    engine::{
+        Access, ConnectionId, Defence, Identity, Level,
+        host::{
+            admission::{Admission, may_be},
+            claims::remember_claim,
+            handles, replaced, rival,
+        },
+        network::{
+            Closed, Failure, FailureKind, Network,
+            frame::{Control, Greeting, PREFACE},
+        },
     },
 };
 
@@ -94,6 +97,7 @@ impl Host {
             return Ok(());
         };
 
+        self.stop_if_unable_to_join(&theirs, dialed);
         self.admission().admit_peer(now, network, connection, node, &theirs)?;
         self.on_peer_connected(now, network, connection, node, theirs);
         if dialed.is_some() {
@@ -139,6 +143,22 @@ impl Host {
         {
             self.note(Defence::ClusterReplaced);
             self.failure.get_or_insert(error);
+        }
+    }
+
+    /// Stops a new server if its types differ from those of the existing cluster that it has dialed.
+    fn stop_if_unable_to_join(&mut self, theirs: &Greeting, dialed: Option<NodeId>) {
+        if self.main.is_blank()
+            && !self.is_repairing()
+            && theirs.cluster_id().is_some()
+            && self.greeter.current().check_same_cluster(theirs).is_ok()
+            && let Some((node, extension)) = dialed.zip(theirs.extension.as_ref())
+            && let Some(conflict) = self.main.group.peer_conflict(&extension.schema)
+        {
+            let reason = format!(
+                "this server cannot join, because {node} has incompatible types: {conflict}"
+            );
+            self.failure.get_or_insert(Error::Config(reason));
         }
     }
 

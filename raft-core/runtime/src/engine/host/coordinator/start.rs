@@ -84,8 +84,15 @@ impl Host {
         let repair = Repair::new(&own, &storage, for_repair, has_seeds, blank.secret, unix_ms);
 
         let initial_state_digest = initial_digest(&schema, &machine);
-        let (mut server, machine) =
-            start_server(&mut storage, &blank, &own.options, settings.frame_bytes_max, machine)?;
+        let started =
+            start_server(&mut storage, &blank, &own.options, settings.frame_bytes_max, machine);
+        if started.is_err()
+            && let Ok(record) = read_record(&storage)
+        {
+            // Other types explain a snapshot that does not load.
+            record.recorded_types().check_version(&schema, &storage.path())?;
+        }
+        let (mut server, machine) = started?;
         let damage = storage.damage().cloned();
         server.replica_mut().record(own.observer.is_some() && damage.is_none());
 

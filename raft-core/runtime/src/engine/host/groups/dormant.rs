@@ -111,14 +111,19 @@ impl<F: Format + Replicated + Send> Dormant for Typed<F> {
 
         let initial_state_digest = initial_digest(&schema, &machine);
 
-        let (mut server, machine, boot) = directory.start_server(
+        let started = directory.start_server(
             starting.journal,
             starting.files,
             starting.options,
             frame_bytes_max,
             machine,
             &predecessors,
-        )?;
+        );
+        if started.is_err() {
+            // Other types explain a snapshot that does not load.
+            starting.previous.check_version(&schema, &directory.path())?;
+        }
+        let (mut server, machine, boot) = started?;
         let mut data = StoredData {
             version: server.replica_mut().version(),
             initial: initial_state_digest,
