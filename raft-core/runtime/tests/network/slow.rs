@@ -40,13 +40,13 @@ fn lead(first: &Handle<Texts>) {
 #[test]
 fn a_slow_query_that_fails_reports_its_error_after_retries() {
     let probe = Probe::default();
-    let server = start(single(), probe.texts()).unwrap();
+    let server = start(single().frame_bytes_max(1 << 20), probe.texts()).unwrap();
     let client = connect::<Texts>(server.address()).unwrap();
     probe.is_blocked.store(true, SeqCst);
 
     // The wait outlasts the server's notices, so the client retries.
     let results = together(
-        [Query::Pass, Query::Produce(17 << 20)].into_iter().map(|query| client.read(query)),
+        [Query::Pass, Query::Produce(2 << 20)].into_iter().map(|query| client.read(query)),
     );
     server.sleep(Duration::from_secs(8)).wait().unwrap();
     probe.is_blocked.store(false, SeqCst);

@@ -14,7 +14,7 @@ use std::{
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use raft_core::rsm::{FormatError, Reader};
+use raft_core::rsm::{Encoding, FormatError, Reader};
 use raft_runtime::{Applying, Format, Machine, SessionId};
 use raft_sim::Simulation;
 use serde::{Deserialize, Serialize};
@@ -258,7 +258,7 @@ impl<const FLAW: u8> Machine for Doubling<FLAW> {
     }
 
     fn from_older(_: u32, state: &[u8]) -> Option<Self> {
-        let sum = if FLAW == LOSES_SUM { 0 } else { postcard::from_bytes(state).ok()? };
+        let sum = if FLAW == LOSES_SUM { 0 } else { Encoding::Cbor.decode(state).ok()? };
         Some(Self { doubled: 0, sum })
     }
 
@@ -266,7 +266,7 @@ impl<const FLAW: u8> Machine for Doubling<FLAW> {
         if FLAW != CORRECT {
             return None;
         }
-        postcard::to_vec(&self.sum).ok()
+        Encoding::Cbor.encode(&self.sum).ok()
     }
 }
 

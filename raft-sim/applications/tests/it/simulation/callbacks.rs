@@ -4,7 +4,7 @@ use raft_runtime::Scope;
 
 use super::*;
 
-const METHODS: [&str; 10] = [
+const METHODS: [&str; 9] = [
     "apply",
     "query",
     "needs",
@@ -14,23 +14,22 @@ const METHODS: [&str; 10] = [
     "session_ended",
     "replicated_deadline_ns",
     "replicated_tick",
-    "to_older",
 ];
 
 /// Panics in the method that its commands and queries name.
 #[derive(Default, Serialize, Deserialize)]
-struct Fragile(String);
+struct Fragile<const VERSION: u32 = 2>(String);
 
 fn panic_if(name: &str, method: &str) {
     assert_ne!(name, method, "planted");
 }
 
-impl Machine for Fragile {
+impl<const VERSION: u32> Machine for Fragile<VERSION> {
     type Command = String;
     type Reply = ();
     type Query = String;
     type Answer = ();
-    const VERSION: u32 = 2;
+    const VERSION: u32 = VERSION;
 
     fn apply(&mut self, _: &Applying, name: String) {
         panic_if(&name, "apply");
@@ -84,11 +83,18 @@ impl Machine for Fragile {
 fn a_panic_names_its_method_and_its_place() {
     for method in METHODS {
         let name = || Just(method.to_owned());
-        let simulation = Simulation::new(Fragile::default).commands(name()).queries(name());
+        let simulation = Simulation::new(<Fragile>::default).commands(name()).queries(name());
         let text = panic_of(|| simulation.check(0..2));
         assert_has(&text, &[&format!("`{method}` panics at"), "callbacks.rs", "planted"]);
         assert!(!text.contains("the cluster fails"), "{text}");
     }
+}
+
+#[test]
+fn a_panic_in_to_older_is_found_in_an_upgrade() {
+    let simulation = Simulation::new(<Fragile>::default).upgrade_from(Fragile::<1>::default);
+    let text = panic_of(|| simulation.commands(Just("to_older".to_owned())).check(0..2));
+    assert_has(&text, &["`to_older` panics at", "callbacks.rs", "planted"]);
 }
 
 #[test]

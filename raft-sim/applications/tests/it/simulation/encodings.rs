@@ -1,6 +1,5 @@
 //! Types that an encoding writes but cannot read.
 
-use raft_core::rsm::Encoding;
 use serde_json::{Value, json};
 
 use super::*;

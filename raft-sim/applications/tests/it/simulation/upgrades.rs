@@ -1,7 +1,5 @@
 //! The advice for each way in which a release can change its types.
 
-use raft_core::rsm::Encoding;
-
 use super::*;
 
 /// Defines the module of a release with a state machine `Bank`, which uses postcard by default.
