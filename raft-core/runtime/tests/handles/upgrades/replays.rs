@@ -1,5 +1,7 @@
 //! A server does not serve other values than its version has recorded.
 
+#![expect(clippy::disallowed_types, reason = "the order of a hash table is a subject")]
+
 use std::collections::HashMap;
 
 use raft_runtime::{Applying, Machine, ReadLevel, Runtime};
