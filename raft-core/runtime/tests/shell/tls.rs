@@ -170,3 +170,37 @@ fn an_earlier_authority_and_its_identities_keep_working() {
         assert_eq!(client.admin().backup_to(Vec::new()).wait().is_ok(), is_admin);
     }
 }
+
+#[test]
+fn the_certificate_of_a_node_must_be_able_to_serve() {
+    use rcgen::{
+        BasicConstraints, CertificateParams, CertifiedIssuer, DnType,
+        ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth},
+        IsCa, KeyPair,
+    };
+
+    let mut authority = CertificateParams::default();
+    authority.distinguished_name.push(DnType::CommonName, "authority");
+    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap()).unwrap();
+
+    for (names, usages, problem) in [
+        ("n1.kv server.kv", vec![ClientAuth, ServerAuth], None),
+        ("n1.kv server.kv", vec![], None),
+        ("client.role.kv", vec![ClientAuth], None),
+        ("n1.kv server.kv", vec![ClientAuth], Some("serverAuth")),
+        ("n1.kv", vec![ClientAuth, ServerAuth], Some("lacks the name server.kv")),
+    ] {
+        let names: Vec<_> = names.split(' ').map(String::from).collect();
+        let mut own = CertificateParams::new(names).unwrap();
+        own.extended_key_usages = usages;
+        let key = KeyPair::generate().unwrap();
+        let own = own.signed_by(&key, &authority).unwrap();
+
+        match (Tls::from_pem(own.pem() + &key.serialize_pem() + &authority.pem()), problem) {
+            (Ok(_), None) => {}
+            (Err(error), Some(problem)) if error.to_string().contains(problem) => {}
+            unexpected => panic!("{unexpected:?}"),
+        }
+    }
+}

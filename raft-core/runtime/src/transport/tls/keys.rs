@@ -6,7 +6,8 @@ use std::{
 };
 
 use tokio_rustls::rustls::{
-    self, CertificateError, ClientConfig, RootCertStore, ServerConfig,
+    self, CertificateError, ClientConfig, ClientConnection, RootCertStore, ServerConfig,
+    ServerConnection,
     client::{WebPkiServerVerifier, danger::ServerCertVerifier},
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::{WebPkiClientVerifier, danger::ClientCertVerifier},
@@ -43,7 +44,7 @@ impl Keys {
         trusted.into_iter().try_for_each(|root| roots.add(root))?;
 
         let roots = Arc::new(roots);
-        let provider = Arc::new(provider());
+        let provider = provider();
         let client_verifier =
             WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
         let server_verifier =
@@ -65,7 +66,7 @@ impl Keys {
             .with_webpki_verifier(server_verifier.clone())
             .with_client_auth_cert(chain.clone(), key)?;
 
-        Ok(Self {
+        let keys = Self {
             identity,
             expires_at,
             client: Arc::new(client),
@@ -73,7 +74,33 @@ impl Keys {
             chain,
             client_verifier,
             server_verifier,
-        })
+        };
+        if let Identity::Node(node) = identity {
+            keys.connect_to_self(x509::name_of(node))?;
+            keys.connect_to_self(x509::SERVER_NAME.into())?;
+        }
+        Ok(keys)
+    }
+
+    /// Performs a handshake in memory, which fails if peers or clients could not call this node by `name`.
+    fn connect_to_self(&self, name: String) -> Result<(), Problem> {
+        let client = ClientConnection::new(Arc::clone(&self.client), name.try_into()?)?;
+        let server = ServerConnection::new(Arc::clone(&self.server))?;
+        let [mut sender, mut receiver] = [rustls::Connection::from(client), server.into()];
+
+        while sender.wants_write() {
+            let mut flight = Vec::new();
+            while sender.wants_write() {
+                sender.write_tls(&mut flight)?;
+            }
+
+            let mut unread = &flight[..];
+            while !unread.is_empty() && receiver.read_tls(&mut unread)? > 0 {
+                receiver.process_new_packets().map_err(explain)?;
+            }
+            std::mem::swap(&mut sender, &mut receiver);
+        }
+        Ok(())
     }
 
     /// Checks the chain of a client or, with its `name`, of a server.

@@ -44,6 +44,9 @@ use crate::{Error, Result};
 /// have the DNS names `n1.kv` and `server.kv`; host names are not checked. Further names can limit
 /// its [`Access`]. The self-signed certificates of an identity are the trusted authorities. To trust
 /// only an intermediate authority, leave its root out. `docs/operate/certificates.md` has the details.
+///
+/// The cryptography is that of `ring`, unless the application has installed another provider of `rustls`
+/// with `CryptoProvider::install_default`, for example for a post-quantum key exchange.
 #[derive(Clone)]
 pub struct Tls(Arc<Current>);
 
@@ -53,7 +56,7 @@ impl Tls {
     ///
     /// # Errors
     /// Returns an error if the file cannot be read, is incomplete, or has a certificate that its
-    /// own authority would reject, for example an expired one.
+    /// own authority would reject, for example an expired one, or that of a node which cannot serve.
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self> {
         let path = path.as_ref();
         match path.to_str() {
@@ -179,9 +182,11 @@ fn unusable(name: &str, problem: &Problem) -> Error {
     ))
 }
 
-#[allow(deprecated, reason = "the post-quantum provider needs a C toolchain and minutes to build")]
-fn provider() -> CryptoProvider {
-    rustls::crypto::ring::default_provider()
+/// Returns the provider that the application has installed, or else that of `ring`.
+#[allow(deprecated, reason = "the post-quantum providers build slowly or run on fewer processors")]
+fn provider() -> Arc<CryptoProvider> {
+    let installed = CryptoProvider::get_default().cloned();
+    installed.unwrap_or_else(|| Arc::new(rustls::crypto::ring::default_provider()))
 }
 
 fn secured(stream: TlsStream<Box<dyn Stream>>, trust: Trust) -> io::Result<Connection> {
