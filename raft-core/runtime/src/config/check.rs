@@ -1,6 +1,6 @@
 //! Checks a configuration and derives the settings that it leaves open.
 
-use std::{path::PathBuf, time::Duration};
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use raft_core::NodeId;
 
@@ -8,7 +8,7 @@ use super::{ClientConfig, Config};
 use crate::{
     Error, Identity, Result,
     engine::{Settings, Start},
-    transport::Listener,
+    transport::{Listener, LocalUsers, WebFilter},
 };
 
 pub(super) const DEFAULT_ADDRESS: &str = "127.0.0.1:7001";
@@ -283,13 +283,24 @@ impl Config {
         };
 
         let bound = listener.address();
+        let is_plain = self.common.transport.identity() == Identity::Unverified;
         require!(
-            !listener.is_exposed()
-                || self.is_insecure
-                || self.common.transport.identity() != Identity::Unverified,
+            !listener.is_exposed() || self.is_insecure || !is_plain,
             "other hosts can reach {bound}, and nothing authenticates them: listen at 127.0.0.1, \
              use TLS with --certs, or accept the risk with --insecure"
         );
+
+        if self.is_insecure {
+            self.users = LocalUsers::All;
+        }
+        if is_plain
+            && let Ok(address) = bound.parse::<SocketAddr>()
+            && address.ip().to_canonical().is_loopback()
+        {
+            self.users.check_support(address.ip())?;
+            let names = self.listen.iter().chain(&self.advertise);
+            self.server.web_filter = WebFilter::for_loopback(names.map(String::as_str));
+        }
 
         // A host name is kept, because it may later resolve to another address.
         let named = self.listen.clone().filter(|address| !address.ends_with(":0"));

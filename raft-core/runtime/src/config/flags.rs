@@ -6,7 +6,7 @@ use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand, error::ErrorKi
 use humantime::parse_duration;
 
 use super::{ClientCommand, Config, client_task::ClientFlags, parse_node_id, tasks::Task};
-use crate::{Error, LogFormat, LogLevel, Result, store::Files};
+use crate::{Error, LogFormat, LogLevel, Result, store::Files, transport::LocalUsers};
 
 const ABOUT: &str = "Runs one server of a Raft cluster";
 
@@ -46,7 +46,10 @@ struct RaftFlags {
     /// Use mutual TLS with this identity file, or with several files separated by commas
     #[arg(long, value_name = "FILE", hide = cfg!(not(feature = "tls")))]
     certs: Option<PathBuf>,
-    /// Allow other hosts to connect without TLS
+    /// The users that may connect without TLS besides the server's own and root: numeric ids, or `all`
+    #[arg(long, value_name = "UID,...")]
+    allow_users: Option<LocalUsers>,
+    /// Allow all users and other hosts to connect without TLS
     #[arg(long)]
     insecure: bool,
     /// The log store of a new directory [default: files]
@@ -118,7 +121,7 @@ impl RaftFlags {
             )*};
         }
 
-        set!(id, data, listen, advertise, cluster);
+        set!(id, data, listen, advertise, cluster, allow_users);
         set!(election_timeout, heartbeat, link_timeout, clients_max, log_level);
         set!(compare_interval);
         if !self.peers.is_empty() {

@@ -22,7 +22,7 @@ use crate::{
     boundary::contain,
     engine::{Observer, ServerSettings, Settings, command_of},
     store::{Fs, Memory, MemoryFs, OpenStore, StorageOptions},
-    transport::{Listener, Tcp, Transport},
+    transport::{Listener, LocalUsers, Tcp, Transport},
 };
 
 /// The configuration of a server, from [the command line](Config::from_args) or from code.
@@ -62,6 +62,7 @@ pub struct Config {
     pub(crate) server: ServerSettings,
     pub(crate) listener: Option<Box<dyn Listener>>,
     pub(crate) handshake_timeout: Duration,
+    pub(crate) users: LocalUsers,
     pub(crate) fs: Option<Arc<dyn Fs>>,
     pub(crate) store: Option<Box<dyn OpenStore>>,
     pub(crate) storage: StorageOptions,
@@ -99,6 +100,7 @@ impl Default for Config {
             server: ServerSettings::new(NodeId(1), String::new()),
             listener: None,
             handshake_timeout: Duration::from_secs(5),
+            users: LocalUsers::default(),
             fs: None,
             store: None,
             storage: StorageOptions::default(),
@@ -227,8 +229,15 @@ impl Config {
         self
     }
 
-    /// Allows listening at an address other than loopback without TLS. Every host that can reach
-    /// the port can then read, change and destroy the cluster's data.
+    /// Lets further users of this host connect without TLS, as clients, operators or members. By default,
+    /// users other than the server's own and root get only the probes and the metrics.
+    pub fn allow_users(mut self, users: LocalUsers) -> Self {
+        self.users = users;
+        self
+    }
+
+    /// Allows listening at an address other than loopback without TLS. Every user of every host that can
+    /// reach the port can then read, change and destroy the cluster's data.
     pub const fn insecure(mut self) -> Self {
         self.is_insecure = true;
         self

@@ -10,6 +10,7 @@ use raft_core::{
 };
 
 use super::Start;
+use crate::request::web::WebFilter;
 
 const MILLISECOND_NS: u64 = 1_000_000;
 
@@ -99,6 +100,8 @@ pub struct ServerSettings {
     pub compares_automatically: bool,
     /// Whether the transport authenticates nodes, so that the removal of a node must be remembered.
     pub has_certificate: bool,
+    /// Keeps web pages from reading the metrics at the Raft port.
+    pub(crate) web_filter: WebFilter,
     /// Whether the timeouts in `options` were chosen, so that an existing cluster should adopt them.
     pub(crate) sets_timeouts: bool,
     /// Recognizes the frames with a command that only administrators may write.
@@ -149,6 +152,7 @@ impl ServerSettings {
             compare_interval: None,
             compares_automatically: true,
             has_certificate: false,
+            web_filter: WebFilter::default(),
             sets_timeouts: false,
             is_administrative: None,
             metrics_prefix: "raft".into(),

@@ -18,3 +18,4 @@ pub(crate) mod port;
 pub(crate) mod retries;
 pub(crate) mod simulated;
 pub(crate) mod status;
+pub(crate) mod web;

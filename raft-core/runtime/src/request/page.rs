@@ -1,19 +1,46 @@
 //! The HTTP pages of a server, which its Raft port and its port for probes share.
 
+use super::web::WebFilter;
 use crate::Health;
 
 const END_OF_HEAD: &str = "\r\n\r\n";
+const HEADERS_MAX: usize = 100;
 
-#[derive(Clone, Copy)]
 pub(crate) struct Request {
     /// `None` for an unknown path.
     pub(crate) page: Option<Page>,
-    pub(crate) is_head: bool,
+    is_head: bool,
+    headers: Vec<(String, Vec<u8>)>,
 }
 
 impl Request {
+    /// Parses the head of a request. Returns `None` if the head is incomplete.
+    pub(crate) fn parse(head: &[u8]) -> Result<Option<Self>, httparse::Error> {
+        let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
+        let mut request = httparse::Request::new(&mut headers);
+        if request.parse(head)?.is_partial() {
+            return Ok(None);
+        }
+
+        let headers = request.headers.iter();
+        Ok(Some(Self {
+            page: request.path.and_then(|target| Page::at(target.split('?').next()?)),
+            is_head: request.method == Some("HEAD"),
+            headers: headers.map(|header| (header.name.into(), header.value.into())).collect(),
+        }))
+    }
+
+    /// Returns the response to a web page that asks for the metrics. Probes are not filtered, because a
+    /// load balancer may send any `Host`.
+    pub(crate) fn rejection(&self, filter: &WebFilter) -> Option<String> {
+        let Some(Page::Metrics) = self.page else { return None };
+        let headers = self.headers.iter().map(|(name, value)| (&name[..], &value[..]));
+        let reason = filter.check(headers).err()?;
+        Some(response("403 Forbidden", &format!("{reason}\n")))
+    }
+
     /// Returns the part of `response` that the request's method asks for.
-    pub(crate) fn select(self, response: &str) -> &[u8] {
+    pub(crate) fn select<'a>(&self, response: &'a str) -> &'a [u8] {
         if !self.is_head {
             return response.as_bytes();
         }
@@ -29,7 +56,7 @@ pub(crate) enum Page {
 }
 
 impl Page {
-    pub(crate) fn at(path: &str) -> Option<Self> {
+    fn at(path: &str) -> Option<Self> {
         match path {
             "/livez" => Some(Self::Probe(Health::is_live)),
             "/readyz" | "/health" => Some(Self::Probe(Health::is_ready)),
@@ -61,7 +88,7 @@ pub(crate) fn not_found() -> String {
 fn response(status: &str, body: &str) -> String {
     format!(
         "HTTP/1.1 {status}\r\nContent-Type: text/plain; version=0.0.4; charset=utf-8\r\n\
-         Content-Length: {}\r\nConnection: close\r\n\r\n{body}",
+         Content-Length: {}\r\nCache-Control: no-store\r\nConnection: close\r\n\r\n{body}",
         body.len()
     )
 }

@@ -48,6 +48,7 @@ use crate::{
     request::blocking::{Runner, Threads},
     stack::with_large_stack,
     store::{OsFs, Storage},
+    transport::LocalUsers,
 };
 
 /// Starts a server that replicates `machine`, and returns its handle. `machine` is the state before
@@ -136,7 +137,7 @@ fn launch<H: Send>(
     let listener = executor.enter(|| config.bind())?;
     executor.enter(|| supervision.bind(&config))?;
 
-    let Config { common, mut server, handshake_timeout, .. } = config;
+    let Config { common, mut server, handshake_timeout, users, .. } = config;
     let id = server.id;
     let bound = listener.address();
     if limits.clients_max < server.clients_max {
@@ -164,7 +165,7 @@ fn launch<H: Send>(
         executor.enter(|| parts.supervision.start(port, id));
     }
 
-    let network = Network::new(common.transport, handshake_timeout);
+    let network = Network::new(common.transport, handshake_timeout, users);
     executor.spawn(Driver::new(engine, network, Some(parts), runner).run());
     Ok(handle)
 }
@@ -209,8 +210,8 @@ fn launch_client<H>(
     let executor = Executor::new(config.executor)?;
     let (engine, handle) = create(config.settings, entropy()?);
 
-    // A client accepts no connections, so it needs no handshake timeout.
-    let network = Network::new(config.transport, Duration::ZERO);
+    // A client accepts no connections, so it needs no handshake timeout. Its servers may run as any user.
+    let network = Network::new(config.transport, Duration::ZERO, LocalUsers::All);
     executor.spawn(Driver::new(engine, network, None, runner).run());
     Ok(handle)
 }

@@ -20,8 +20,8 @@ use super::{
     socket::{ReadEnd, Socket},
 };
 use crate::{
-    engine::{Access, ConnectionId, Event},
-    transport::{Connecting, Connection, Transport},
+    engine::{Access, ConnectionId, Event, Identity},
+    transport::{Connecting, Connection, LocalUsers, Owner, Transport},
 };
 
 /// The most bytes that are read from one connection before the others have had their turn.
@@ -35,6 +35,7 @@ const STALLED: Duration = Duration::from_secs(1);
 pub(super) struct Network {
     transport: Arc<dyn Transport>,
     handshake_timeout: Duration,
+    users: LocalUsers,
     entries: BTreeMap<ConnectionId, Entry>,
     accepted: u64,
     /// The start of each handshake that is in progress on an accepted connection.
@@ -68,10 +69,15 @@ enum State {
 }
 
 impl Network {
-    pub(super) fn new(transport: Arc<dyn Transport>, handshake_timeout: Duration) -> Self {
+    pub(super) fn new(
+        transport: Arc<dyn Transport>,
+        handshake_timeout: Duration,
+        users: LocalUsers,
+    ) -> Self {
         Self {
             transport,
             handshake_timeout,
+            users,
             entries: BTreeMap::new(),
             accepted: 0,
             handshakes: BTreeMap::new(),
@@ -93,9 +99,11 @@ impl Network {
     }
 
     pub(super) fn accept(&mut self, connection: Connection, from: String, permit: Permit) {
+        let owner = connection.owner;
         let handshake = timeout(self.handshake_timeout, self.transport.handshake(connection));
         let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the handshake took too long");
-        let connecting = Box::pin(async move { handshake.await.map_err(late)? });
+        let connecting =
+            Box::pin(async move { Ok(Connection { owner, ..handshake.await.map_err(late)?? }) });
 
         self.accepted += 1;
         let state = State::Connecting { connecting, from: Some(from) };
@@ -287,6 +295,30 @@ impl Network {
         }
     }
 
+    /// Restricts an accepted connection with an untrusted user of this host, and fails for a dialed one,
+    /// because any user can listen at the port of a member that is down.
+    fn check_user(&self, connection: Connection, is_dialed: bool) -> io::Result<Connection> {
+        let (Identity::Unverified, Owner::Local(user)) = (connection.identity, connection.owner)
+        else {
+            return Ok(connection);
+        };
+
+        match self.users.access_of_user(user) {
+            Access::Full => Ok(connection),
+            access if !is_dialed => Ok(Connection { access, ..connection }),
+            _ => Err(match user {
+                None => io::Error::other("no known user listens at that address"),
+                Some(user) => io::Error::new(
+                    io::ErrorKind::PermissionDenied,
+                    format!(
+                        "that port belongs to user {user}; run all members as one user, or start \
+                         this server with `--allow-users {user}`"
+                    ),
+                ),
+            }),
+        }
+    }
+
     /// Opens or removes a connection. `from` is its remote address if it was accepted.
     fn on_handshake_ended(
         &mut self,
@@ -296,7 +328,8 @@ impl Network {
         report: &mut impl FnMut(Event),
     ) {
         self.handshakes.remove(&connection);
-        let Connection { stream, identity, access } = match result {
+        let result = result.and_then(|established| self.check_user(established, from.is_none()));
+        let Connection { stream, identity, access, .. } = match result {
             Ok(established) => established,
             Err(error) => {
                 self.entries.remove(&connection);

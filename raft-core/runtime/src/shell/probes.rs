@@ -17,6 +17,7 @@ use crate::{
         messages::EngineRequest,
         page::{self, Page, Request},
         port::Port,
+        web::WebFilter,
     },
 };
 
@@ -24,24 +25,36 @@ use crate::{
 const CONNECTIONS_MAX: usize = 16;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUEST_BYTES_MAX: u64 = 16 << 10;
-const HEADERS_MAX: usize = 100;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
+/// The bound port.
+pub(super) struct Listener {
+    socket: TcpListener,
+    filter: WebFilter,
+}
+
 /// Must be called in the context of a tokio runtime.
-pub(super) fn bind(address: &str) -> Result<TcpListener> {
+pub(super) fn bind(address: &str) -> Result<Listener> {
     let bind = || {
         let listener = net::TcpListener::bind(address)?;
         listener.set_nonblocking(true)?;
-        tracing::info!("the probes are at http://{}", listener.local_addr()?);
-        TcpListener::from_std(listener)
+        let bound = listener.local_addr()?;
+        tracing::info!("the probes are at http://{bound}");
+
+        let filter = if bound.ip().to_canonical().is_loopback() {
+            WebFilter::for_loopback([address])
+        } else {
+            WebFilter::default()
+        };
+        Ok(Listener { socket: TcpListener::from_std(listener)?, filter })
     };
     bind().map_err(|error| Error::io(format!("listen at {address} (--probes)"), error))
 }
 
-pub(super) async fn serve(listener: TcpListener, port: Port, node: NodeId) {
+pub(super) async fn serve(listener: Listener, port: Port, node: NodeId) {
     let mut open = VecDeque::<AbortHandle>::new();
     loop {
-        let Ok((socket, _)) = listener.accept().await else {
+        let Ok((socket, _)) = listener.socket.accept().await else {
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
@@ -53,15 +66,24 @@ pub(super) async fn serve(listener: TcpListener, port: Port, node: NodeId) {
             oldest.abort();
         }
 
-        let exchange = timeout(CONNECTION_TIMEOUT, respond(socket, port.clone(), node));
-        open.push_back(tokio::spawn(exchange).abort_handle());
+        let exchange = respond(socket, listener.filter.clone(), port.clone(), node);
+        open.push_back(tokio::spawn(timeout(CONNECTION_TIMEOUT, exchange)).abort_handle());
         // This gives the new task a chance to run before a burst of connections displaces it.
         tokio::task::yield_now().await;
     }
 }
 
-async fn respond(mut socket: TcpStream, port: Port, node: NodeId) -> io::Result<()> {
+async fn respond(
+    mut socket: TcpStream,
+    filter: WebFilter,
+    port: Port,
+    node: NodeId,
+) -> io::Result<()> {
     let request = read_request(&mut socket).await?;
+    if let Some(response) = request.rejection(&filter) {
+        return socket.write_all(request.select(&response)).await;
+    }
+
     let response = match request.page {
         Some(Page::Probe(passes)) => {
             let health = Admin::new(port, 0).health_of(node, Timeout::Default).await;
@@ -83,11 +105,8 @@ async fn read_request(socket: &mut TcpStream) -> io::Result<Request> {
     let mut head = Vec::new();
 
     while socket.read_buf(&mut head).await? > 0 {
-        let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
-        let mut request = httparse::Request::new(&mut headers);
-        if request.parse(&head).map_err(io::Error::other)?.is_complete() {
-            let page = request.path.and_then(|target| Page::at(target.split('?').next()?));
-            return Ok(Request { page, is_head: request.method == Some("HEAD") });
+        if let Some(request) = Request::parse(&head).map_err(io::Error::other)? {
+            return Ok(request);
         }
     }
     Err(io::ErrorKind::UnexpectedEof.into())

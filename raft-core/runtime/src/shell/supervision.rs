@@ -1,7 +1,7 @@
 //! The tasks through which a supervisor, such as systemd or Kubernetes, follows a server.
 
 use raft_core::NodeId;
-use tokio::{net::TcpListener, task::JoinSet};
+use tokio::task::JoinSet;
 
 use super::probes;
 #[cfg(unix)]
@@ -10,7 +10,7 @@ use crate::{Config, Result, request::port::Port};
 
 /// All methods must be called in the context of the server's tokio runtime.
 pub(super) struct Supervision {
-    probes: Option<TcpListener>,
+    probes: Option<probes::Listener>,
     is_service: bool,
     tasks: JoinSet<()>,
 }

@@ -17,7 +17,8 @@ const BACKLOG: usize = 1_024;
 ///
 /// `address` is the address at which other processes reach the application. The transport's
 /// handshake runs on every connection. If the transport has no authentication, the application
-/// must pass only connections that it trusts.
+/// must pass only connections that it trusts, for example according to
+/// [`LocalUsers::access_of`](super::LocalUsers::access_of).
 pub fn feed(address: impl Into<String>) -> (Feeder, Box<dyn Listener>) {
     let (sender, connections) = mpsc::channel(BACKLOG);
     (Feeder(sender), Box::new(FedListener { address: address.into(), connections }))

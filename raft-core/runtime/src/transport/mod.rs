@@ -2,7 +2,7 @@
 //!
 //! | transport | use |
 //! |---|---|
-//! | [`Tcp`] | the default; for one host, or a network that you trust |
+//! | [`Tcp`] | the default; for [some users](LocalUsers) of one host, or a network that you trust |
 //! | `Tls` (feature `tls`) | mutual TLS, for any network |
 //! | [`InProcess`] | several servers in one process, without ports |
 //!
@@ -15,10 +15,12 @@
 
 mod feed;
 mod in_process;
+mod owner;
 mod resolve;
 mod tcp;
 #[cfg(feature = "tls")]
 mod tls;
+mod users;
 
 use std::{
     fmt, future, io,
@@ -35,7 +37,11 @@ pub use tcp::Tcp;
 pub use tls::{Certificates, Tls, create_certificates};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-pub use crate::engine::{Access, Identity};
+pub use self::users::LocalUsers;
+pub use crate::{
+    engine::{Access, Identity},
+    request::web::WebFilter,
+};
 
 /// A way to reach other processes.
 ///
@@ -122,12 +128,22 @@ pub struct Connection {
     pub identity: Identity,
     /// The requests that the other end may make.
     pub access: Access,
+    pub(crate) owner: Owner,
+}
+
+/// The user who owns the other end of a connection.
+#[derive(Clone, Copy)]
+pub(crate) enum Owner {
+    /// The connection is not TCP over loopback, so users play no role.
+    Irrelevant,
+    /// A user of this host, or `None` if the system has named none.
+    Local(Option<u32>),
 }
 
 impl Connection {
     /// Creates a connection whose other end has proven `identity`, with [`Access::Full`].
     pub fn new(stream: impl Stream, identity: Identity) -> Self {
-        Self { stream: Box::new(stream), identity, access: Access::Full }
+        Self { stream: Box::new(stream), identity, access: Access::Full, owner: Owner::Irrelevant }
     }
 }
 

@@ -14,7 +14,9 @@ use tokio::{
     time::sleep,
 };
 
-use super::{Connecting, Connection, Identity, Listener, Transport, resolve::resolve};
+use super::{
+    Connecting, Connection, Identity, Listener, Owner, Transport, owner, resolve::resolve,
+};
 
 /// The number of connections that the system may queue for a listener. It is high because all
 /// clients reconnect at the same time after a restart.
@@ -22,7 +24,9 @@ const BACKLOG: i32 = 4_096;
 /// The head start of each address of a host over its next address (RFC 8305).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// Plain TCP, without encryption or authentication. An address has the form `HOST:PORT`.
+/// Plain TCP, without encryption. An address has the form `HOST:PORT`.
+///
+/// Over loopback, a server admits only [some users](super::LocalUsers). Nothing authenticates other hosts.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tcp;
 
@@ -110,13 +114,23 @@ async fn connect_one(address: SocketAddr) -> io::Result<Connection> {
         stream.set_zero_linger()?;
         return Err(ErrorKind::ConnectionRefused.into());
     }
-    Ok(connection(stream))
+    Ok(connection(stream, Some(address), |_| owner::of_listener(address)))
 }
 
-fn connection(stream: TcpStream) -> Connection {
+/// `server` is the address that was dialed, if it is known.
+fn connection(
+    stream: TcpStream,
+    server: Option<SocketAddr>,
+    find_user: impl FnOnce(&TcpStream) -> io::Result<Option<u32>>,
+) -> Connection {
+    let owner = match server {
+        Some(address) if !address.ip().to_canonical().is_loopback() => Owner::Irrelevant,
+        _ => Owner::Local(find_user(&stream).unwrap_or(None)),
+    };
+
     // This fails only if the connection is already broken, which the first read reports.
     let _ = stream.set_nodelay(true);
-    Connection::new(stream, Identity::Unverified)
+    Connection { owner, ..Connection::new(stream, Identity::Unverified) }
 }
 
 /// A TCP listener that registers with the tokio runtime that first polls it.
@@ -148,7 +162,8 @@ impl Listener for LazyListener {
         };
 
         let (stream, from) = ready!(listener.poll_accept(context))?;
-        Poll::Ready(Ok((connection(stream), from.to_string())))
+        let server = stream.local_addr().ok();
+        Poll::Ready(Ok((connection(stream, server, owner::of_caller), from.to_string())))
     }
 
     fn is_exposed(&self) -> bool {

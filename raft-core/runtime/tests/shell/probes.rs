@@ -153,3 +153,26 @@ fn a_follower_that_lags_by_one_entry_for_long_is_not_ready() {
     drop(gate);
     wait_until("n2 is ready again", || health() == Health::Ready);
 }
+
+#[test]
+fn web_pages_cannot_read_the_metrics() {
+    let probes = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let server = start(single().probes(&probes), Queue::default()).unwrap();
+
+    for address in [&server.address().unwrap().to_string(), &probes] {
+        for (path, header, status) in [
+            ("/metrics", "Host: LOCALHOST:1", 200),
+            ("/metrics", "Host: [::1]:1", 200),
+            ("/metrics", "host: page.test:1", 403),
+            ("/metrics", "Origin: http://page.test", 403),
+            ("/metrics", "Sec-Fetch-Site: cross-site", 403),
+            ("/livez", "Host: balancer.test", 200),
+        ] {
+            let mut stream = TcpStream::connect(address).unwrap();
+            write!(stream, "GET {path} HTTP/1.1\r\n{header}\r\n\r\n").unwrap();
+            let response = std::io::read_to_string(stream).unwrap();
+            assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{header}: {response}");
+            assert!(response.contains("Cache-Control: no-store"), "{response}");
+        }
+    }
+}

@@ -86,7 +86,9 @@ fn loopback_packets() -> Result<f64, Trouble> {
 /// Reads a metric from a server's `/metrics` page.
 async fn read_metric(address: &str, name: &str) -> Result<f64, Trouble> {
     let mut socket = TcpStream::connect(address).await?;
-    socket.write_all(b"GET /metrics HTTP/1.1\r\nHost: here\r\nConnection: close\r\n\r\n").await?;
+    socket
+        .write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+        .await?;
 
     let line_start = format!("\n{name} ");
     let mut text = Vec::new();

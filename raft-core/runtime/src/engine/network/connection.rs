@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     engine::{Access, Identity, Settings},
-    request::page::{self, Page},
+    request::page,
     util::earliest,
 };
 
@@ -61,7 +61,7 @@ pub(in crate::engine) enum FailureKind {
     Garbage,
     /// The other side has stopped sending or reading.
     Slow,
-    /// The other side has no valid certificate.
+    /// One side has no valid certificate, or belongs to a user that the other side does not trust.
     Unauthenticated,
     /// One side is not the expected node, disk or cluster, or has incompatible types.
     Foreign,
@@ -336,6 +336,9 @@ impl Connection {
                     Some(Control::Rejected(reason)) if self.phase != Phase::Open => {
                         return Err(Failure::new(FailureKind::Excess, reason));
                     }
+                    Some(Control::Forbidden(reason)) if self.phase != Phase::Open => {
+                        return Err(Failure::new(FailureKind::Unauthenticated, reason));
+                    }
                     Some(Control::Ping) | None => None,
                     Some(_) if self.phase != Phase::Open => None,
                     Some(control) => Some(Incoming::Control(control)),
@@ -413,18 +416,13 @@ impl Connection {
     /// Waits for the whole head of the request, because closing a socket with unread bytes would
     /// reset it and lose the response.
     fn http_request(&self) -> Result<Option<Incoming>, Failure> {
-        if !self.input.ends_with(b"\r\n\r\n") && !self.input.ends_with(b"\n\n") {
-            let is_too_long = self.input.len() > HANDSHAKE_BYTES_MAX;
-            return if is_too_long {
+        match page::Request::parse(&self.input) {
+            Ok(None) if self.input.len() > HANDSHAKE_BYTES_MAX => {
                 Err(Failure::garbage("an HTTP request is too long"))
-            } else {
-                Ok(None)
-            };
+            }
+            Ok(request) => Ok(request.map(Incoming::Http)),
+            Err(error) => Err(Failure::garbage(format!("an HTTP request is malformed: {error}"))),
         }
-
-        let path = self.input[..].split(|byte| b" ?\r\n".contains(byte)).nth(1).unwrap_or_default();
-        let page = Page::at(&String::from_utf8_lossy(path));
-        Ok(Some(Incoming::Http(page::Request { page, is_head: self.input.starts_with(b"HEAD ") })))
     }
 
     /// Returns when the connection is to be closed unless something happens, and why.

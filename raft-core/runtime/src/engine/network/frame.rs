@@ -245,6 +245,8 @@ pub(in crate::engine) enum Control {
     Busy,
     /// A step in the comparison of a group's replicas.
     Comparison(ComparisonFrame),
+    /// Precedes a `Rejected` with the same reason if another attempt would fail too.
+    Forbidden(String),
 }
 
 /// Appends a frame of the given kind to `out`, unless `write_body` returns `false`.

@@ -19,6 +19,28 @@ use crate::{
     },
 };
 
+/// Fails if the process that has dialed this server belongs to an untrusted user, and sends it the reason.
+fn check_user(
+    now: Instant,
+    network: &mut Network,
+    connection: ConnectionId,
+) -> Result<(), Failure> {
+    let access = network.access(connection);
+    let Some(reason) = access.and_then(Access::rejection) else { return Ok(()) };
+
+    let mut reply = PREFACE.to_vec();
+    let kind = if access == Some(Access::Probes { user: None }) {
+        // The usual cause is a process that has given up while its connection was in the backlog.
+        FailureKind::Ended
+    } else {
+        reply.extend(Control::Forbidden(reason.clone()).encode());
+        FailureKind::Unauthenticated
+    };
+    reply.extend(Control::Rejected(reason.clone()).encode());
+    network.send(now, connection, &reply);
+    Err(Failure::new(kind, reason))
+}
+
 impl Host {
     fn admission(&self) -> Admission<'_> {
         Admission {
@@ -116,6 +138,8 @@ impl Host {
         theirs: &Greeting,
         is_exempt_from_limits: bool,
     ) -> Result<(), Failure> {
+        check_user(now, network, connection)?;
+
         let limit = if is_exempt_from_limits {
             None
         } else {

@@ -211,7 +211,9 @@ impl Host {
         self.check_connection(network, connection)?;
 
         let report = self.report(now);
-        let response = report.http_response(request.page, || self.meters.page(&report, true));
+        let response = request.rejection(&self.web_filter).unwrap_or_else(|| {
+            report.http_response(request.page, || self.meters.page(&report, true))
+        });
         network.send(now, connection, request.select(&response));
         Err(Failure::new(FailureKind::Ended, "the page was served"))
     }

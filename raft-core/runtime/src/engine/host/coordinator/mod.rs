@@ -51,7 +51,7 @@ use crate::{
             frame::{Control, Greeting},
         },
     },
-    request::{call::Reply, feed::End},
+    request::{call::Reply, feed::End, web::WebFilter},
     store::{StoreError, is_named},
     util::earliest,
 };
@@ -73,6 +73,7 @@ pub(in crate::engine) struct Host {
 
     clients: Clients,
     access: AccessControl,
+    web_filter: WebFilter,
     greeter: Greeter,
     addresses: Addresses,
     removals: Removals,

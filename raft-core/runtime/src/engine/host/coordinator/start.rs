@@ -182,6 +182,7 @@ impl Host {
             leadership: Default::default(),
             observer: own.observer,
             meters: Meters::new(own.metrics_prefix),
+            web_filter: own.web_filter,
             needs_refresh: true,
             has_warned_of_disk: false,
             phase: Phase::Running,
