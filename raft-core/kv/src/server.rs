@@ -15,7 +15,7 @@ use raft_json::json;
 use raft_runtime::{
     Config, LogFormat, LogLevel,
     store::{Files, Redb},
-    transport::{Tcp, Transport},
+    transport::{LocalUsers, Tcp, Transport},
 };
 use rustix::process::{Resource, getrlimit};
 use signal_hook::{consts::TERM_SIGNALS, iterator::Signals};
@@ -67,6 +67,9 @@ pub struct Serve {
     #[arg(long, env = "KV_HTTP_CONNECTIONS", value_name = "NUMBER",
           value_parser = clap::value_parser!(u32).range(2..=1_000_000))]
     http_connections: Option<u32>,
+    /// The users that may connect without TLS besides the server's own and root: numeric ids, or `all`
+    #[arg(long, env = "KV_ALLOW_USERS", value_name = "UID,...")]
+    allow_users: Option<LocalUsers>,
     /// Also serve the probes and metrics at this address, without TLS
     #[arg(long, env = "KV_PROBES", value_name = "ADDRESS")]
     probes: Option<String>,
@@ -242,6 +245,7 @@ impl Serve {
         let port = http::Port::bind(
             address,
             identity.map(|identity| identity.transport),
+            self.allow_users.clone().unwrap_or_default(),
             connections as u32,
         )?;
         Ok((config.clients_max(clients as usize), Some(port)))
@@ -260,6 +264,7 @@ impl Serve {
             .frame_bytes_max(1 << 20)
             .start_at_newest_version()
             .administrative::<Keyspace>(machine::changes_limits)
+            .allow_users(self.allow_users.clone().unwrap_or_default())
             .metrics_prefix("kv")
             .service()
             .options(|options| options.level = self.level);

@@ -119,7 +119,8 @@ fn to_argument(flag: &Arg, name: &str, value: Value) -> Result<Option<String>, S
         Value::Boolean(is_on) if may_be_bare => return Ok(is_on.then(|| format!("--{name}"))),
         _ if !takes_value => return Err(format!("`{name}` must be true or false")),
         Value::Array(values)
-            if matches!(name, "peers" | "certs") || flag.get_value_delimiter().is_some() =>
+            if matches!(name, "peers" | "certs" | "allow-users")
+                || flag.get_value_delimiter().is_some() =>
         {
             values.into_iter().map(scalar).collect()
         }

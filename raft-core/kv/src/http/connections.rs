@@ -2,15 +2,23 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use axum::{Router, http::StatusCode};
-use hyper::server::conn::http1;
+use axum::{
+    Router,
+    http::{HeaderValue, Request, StatusCode, header},
+    response::Response,
+};
+use hyper::{
+    body::Incoming,
+    server::conn::http1,
+    service::{Service, service_fn},
+};
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
 use raft_runtime::{
     Error,
-    transport::{Connection, Identity, Stream, Tls, Transport},
+    transport::{Access, Connection, Identity, LocalUsers, Stream, Tls, Transport},
 };
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -18,7 +26,9 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{Shared, error::Problem, routes, stall::WriteTimeout};
+use super::{
+    Shared, error::Problem, request::reject, routes, stall::WriteTimeout, watch::EventSource,
+};
 
 /// The time for which a client may send no complete request, or read nothing of a response.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -31,11 +41,17 @@ const REVOCATION_INTERVAL: Duration = Duration::from_secs(1);
 const HEAD_BYTES_MAX: usize = 64 << 10;
 /// The size of the kernel's buffer for a client that reads slowly.
 const SEND_BUFFER_BYTES: usize = 256 << 10;
-/// The connections beyond the limit, which get the probes or the reason for their rejection.
+/// The connections beyond the limit or of other users, which get the probes or the reason for their
+/// rejection.
 const SPARE_CONNECTIONS: usize = 16;
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-pub(super) async fn accept(listener: TcpListener, tls: Option<Tls>, shared: Arc<Shared>) {
+pub(super) async fn accept(
+    listener: TcpListener,
+    tls: Option<Tls>,
+    users: LocalUsers,
+    shared: Arc<Shared>,
+) {
     let routes = routes::all(&shared);
     let spare = Arc::new(Semaphore::new(SPARE_CONNECTIONS));
     let reason = format!(
@@ -53,15 +69,25 @@ pub(super) async fn accept(listener: TcpListener, tls: Option<Tls>, shared: Arc<
             continue;
         };
 
-        let regular = Arc::clone(&shared.connections).try_acquire_owned();
-        let is_regular = regular.is_ok();
-        let Ok(permit) = regular.or_else(|_| Arc::clone(&spare).try_acquire_owned()) else {
+        let access = if tls.is_some() { Ok(Access::Full) } else { users.access_of(&socket) };
+        // The failure is temporary, so the client should connect again.
+        let Ok(access) = access else { continue };
+
+        // Other users take no regular connections, so they cannot lock the trusted ones out.
+        let (regular, routes) = match access.rejection() {
+            Some(reason) => (None, routes::only_probes(&shared, Problem::forbidden(reason))),
+            None => match Arc::clone(&shared.connections).try_acquire_owned() {
+                Ok(permit) => (Some(permit), routes.clone()),
+                Err(_) => (None, rejection.clone()),
+            },
+        };
+        let is_regular = regular.is_some();
+        let Some(permit) = regular.or_else(|| Arc::clone(&spare).try_acquire_owned().ok()) else {
             continue;
         };
 
         let tls = tls.clone();
         let shared = Arc::clone(&shared);
-        let routes = if is_regular { routes.clone() } else { rejection.clone() };
         tokio::spawn(async move {
             let lifetime = if is_regular { Duration::MAX } else { HANDSHAKE_TIME };
             let _timed_out =
@@ -99,7 +125,7 @@ async fn open(
 
     let check = || check_certificate(shared.api.handle.is_revoked(identity, access));
     if let Err(problem) = check().await {
-        let routes = Router::new().fallback(move || std::future::ready(problem.clone()));
+        let routes = Router::new().fallback(move |request| reject(problem, request));
         serve(stream, routes, false, shared).await;
         return;
     }
@@ -123,13 +149,27 @@ async fn check_certificate(
         "the certificate belongs to a node that has been removed; use a client certificate";
     match timeout(HANDSHAKE_TIME, is_revoked).await {
         Ok(Ok(false)) => Ok(()),
-        Ok(Ok(true)) => Err(Problem::new(StatusCode::FORBIDDEN, "forbidden", reason)),
+        Ok(Ok(true)) => Err(Problem::forbidden(reason)),
         Ok(Err(error)) => Err((&error).into()),
         Err(_) => Err(Problem::overloaded()),
     }
 }
 
+/// Routes a request, and applies the rules that hold for every response.
+async fn respond(routes: Router, request: Request<Incoming>) -> Result<Response, !> {
+    let event_source = EventSource::of(&request);
+    let Ok(mut response) = TowerToHyperService::new(routes).call(request).await;
+    if let Some(event_source) = event_source {
+        response = event_source.keep_reconnecting(response).await;
+    }
+
+    // A cache may otherwise store even an error such as 404 or 410 (RFC 9111, 4.2.2).
+    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    Ok(response)
+}
+
 async fn serve(stream: Box<dyn Stream>, routes: Router, keep_alive: bool, shared: &Shared) {
+    let service = service_fn(move |request| respond(routes.clone(), request));
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(SILENCE_MAX)
@@ -137,7 +177,7 @@ async fn serve(stream: Box<dyn Stream>, routes: Router, keep_alive: bool, shared
         .keep_alive(keep_alive)
         // Otherwise hyper copies a body, which would end its reservation before it is sent.
         .writev(true)
-        .serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes));
+        .serve_connection(TokioIo::new(stream), service);
 
     let mut connection = pin!(connection);
     tokio::select! {

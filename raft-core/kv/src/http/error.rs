@@ -28,6 +28,10 @@ impl Problem {
         Self::new(StatusCode::BAD_REQUEST, "bad_request", message)
     }
 
+    pub(super) fn forbidden(message: impl AsRef<str>) -> Self {
+        Self::new(StatusCode::FORBIDDEN, "forbidden", message)
+    }
+
     pub(super) fn overloaded() -> Self {
         let reason = "the server is busy with other requests, so this one had no effect; retry it, or \
                    try another server";

@@ -5,6 +5,7 @@ mod error;
 mod request;
 mod routes;
 mod stall;
+mod texts;
 mod watch;
 
 use std::{
@@ -19,21 +20,28 @@ use std::{
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use raft_runtime::{Health, ReadLevel, transport::Tls};
+use raft_runtime::{
+    Health, ReadLevel,
+    transport::{LocalUsers, Tls, WebFilter},
+};
 use tokio::{
     runtime::Runtime,
     sync::{OwnedSemaphorePermit, Semaphore},
 };
 
-use self::error::Problem;
+use self::{error::Problem, texts::Texts};
 use crate::{
     api::Api,
     error::Trouble,
     machine::{Extended, Found, subscribers::Subscribers, usage_query},
 };
 
-/// The memory for all request bodies together, and likewise for all unsent responses.
+/// The memory for all request bodies together, and likewise for all unsent results of reads.
 const BUFFER_BYTES: usize = 128 << 20;
+/// The memory for the large changes that watchers have not read yet.
+const TEXT_BYTES: usize = 64 << 20;
+/// The memory for the pages of the history that watchers keep while they catch up.
+const HISTORY_BYTES: usize = 16 << 20;
 /// The size up to which a body is covered by the limit on connections instead.
 const SMALL_BYTES: usize = 16 << 10;
 /// The number of reads that wait for the cluster at a time, each of which may return a full page.
@@ -53,9 +61,10 @@ const OUTAGE_SECONDS: u32 = 30;
 /// A bound port that does not serve yet.
 pub(crate) struct Port {
     listener: TcpListener,
-    /// The host in the configured address.
-    host: String,
+    web_filter: WebFilter,
     tls: Option<Tls>,
+    /// The users that may connect without TLS.
+    users: LocalUsers,
     connections_max: u32,
 }
 
@@ -63,9 +72,7 @@ pub(crate) struct Port {
 struct Shared {
     api: Api,
     subscribers: Arc<Subscribers>,
-    /// The name, other than those of loopback, by which clients may call a port without TLS. With
-    /// TLS this is `None`, and every name is accepted.
-    plain_host: Option<String>,
+    web_filter: WebFilter,
     timeout: Duration,
     connections_max: u32,
     connections: Arc<Semaphore>,
@@ -73,6 +80,8 @@ struct Shared {
     reads: Semaphore,
     request_bytes: Arc<Semaphore>,
     response_bytes: Arc<Semaphore>,
+    history_bytes: Arc<Semaphore>,
+    texts: Arc<Texts>,
     seconds_unready: AtomicU32,
     /// The time for which this server has been unready for a reason other than having no leader or
     /// catching up, for example because it is removed, corrupt or stalled.
@@ -87,6 +96,7 @@ impl Port {
     pub(crate) fn bind(
         address: &str,
         tls: Option<Tls>,
+        users: LocalUsers,
         connections_max: u32,
     ) -> Result<Self, Trouble> {
         let listener = TcpListener::bind(address).map_err(|error| {
@@ -102,7 +112,12 @@ impl Port {
             )
             .into());
         }
-        Ok(Self { listener, host: request::host_of(address).into(), tls, connections_max })
+
+        let web_filter = match tls {
+            Some(_) => WebFilter::default(),
+            None => WebFilter::for_loopback([address]),
+        };
+        Ok(Self { listener, web_filter, tls, users, connections_max })
     }
 
     /// Starts to serve. `timeout` limits the wait of a request for the cluster.
@@ -113,12 +128,12 @@ impl Port {
         subscribers: Arc<Subscribers>,
         timeout: Duration,
     ) -> io::Result<Server> {
-        let Self { listener, host, tls, connections_max } = self;
+        let Self { listener, web_filter, tls, users, connections_max } = self;
         let permits = |count: usize| Arc::new(Semaphore::new(count));
         let shared = Arc::new(Shared {
             api,
             subscribers,
-            plain_host: tls.is_none().then_some(host),
+            web_filter,
             timeout,
             connections_max,
             connections: permits(connections_max as usize),
@@ -126,6 +141,8 @@ impl Port {
             reads: Semaphore::new(READS_MAX),
             request_bytes: permits(BUFFER_BYTES),
             response_bytes: permits(BUFFER_BYTES),
+            history_bytes: permits(HISTORY_BYTES),
+            texts: Texts::new(TEXT_BYTES),
             seconds_unready: AtomicU32::new(0),
             seconds_disabled: AtomicU32::new(0),
             is_closing: tokio::sync::watch::Sender::new(false),
@@ -136,7 +153,7 @@ impl Port {
 
         let _context = runtime.enter();
         listener.set_nonblocking(true)?;
-        runtime.spawn(connections::accept(listener.try_into()?, tls, Arc::clone(&shared)));
+        runtime.spawn(connections::accept(listener.try_into()?, tls, users, Arc::clone(&shared)));
         runtime.spawn(Arc::clone(&shared).follow_health());
         Ok(Server(shared))
     }

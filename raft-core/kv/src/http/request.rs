@@ -1,18 +1,21 @@
 //! Reads the parts of a request: its origin, its parameters and its body.
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use axum::{
     body::{Body, BodyDataStream, HttpBody, to_bytes},
     extract::{Request, State},
-    http::{HeaderMap, Method, StatusCode, Uri, header},
+    http::{HeaderMap, Method, StatusCode, Uri, Version, header},
     middleware::Next,
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
 use futures_util::StreamExt;
 use percent_encoding::percent_decode_str;
-use tokio::{sync::OwnedSemaphorePermit, time::timeout};
+use tokio::{
+    sync::OwnedSemaphorePermit,
+    time::{Instant, timeout, timeout_at},
+};
 
 use super::{SMALL_BYTES, Shared, error::Problem};
 use crate::{commands::text, settings::parse_boolean};
@@ -23,50 +26,37 @@ const BODY_TIME: Duration = Duration::from_secs(30);
 const DISCARD_BYTES_MAX: usize = 16 << 20;
 const DISCARD_TIME: Duration = Duration::from_secs(2);
 
-/// Returns the host in `HOST` or `HOST:PORT`, without the brackets of IPv6.
-pub(super) fn host_of(address: &str) -> &str {
-    match address.strip_prefix('[') {
-        Some(rest) => rest.split(']').next(),
-        None => address.split(':').next(),
-    }
-    .unwrap_or_default()
-}
-
-/// Rejects the requests of web pages, which can reach loopback and use a browser's certificates.
-///
-/// A browser names the page in `Origin` whenever it writes. A page that has pointed its own domain
-/// at loopback is recognized by that domain in `Host`.
 pub(super) async fn reject_web_pages(
     State(shared): State<Arc<Shared>>,
     request: Request,
     next: Next,
 ) -> Response {
-    let headers = request.headers();
-    let host = headers.get(header::HOST).map(|value| host_of(value.to_str().unwrap_or_default()));
-    let is_foreign = host.zip(shared.plain_host.as_deref()).is_some_and(|(host, own)| {
-        let is_named = [own, "localhost"].iter().any(|name| host.eq_ignore_ascii_case(name));
-        !is_named && host.parse::<IpAddr>().is_err()
-    });
-    let is_embedded = headers.get("sec-fetch-site").is_some_and(|site| site != "none");
+    let headers = request.headers().iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
+    // A complete URL in the request line overrides `Host` (RFC 9112, 3.2.2).
+    let in_url = request.uri().host().map(|host| ("host", host.as_bytes()));
 
-    let reason = if headers.contains_key(header::ORIGIN) || is_embedded {
-        "web pages may not use this API; send the request without the headers Origin and \
-         Sec-Fetch-Site"
-    } else if is_foreign {
-        "the header Host has an unknown name; call this server as localhost or by its IP address"
-    } else {
-        return next.run(request).await;
-    };
-    Problem::new(StatusCode::FORBIDDEN, "forbidden", reason).into_response()
+    match shared.web_filter.check(headers.chain(in_url)) {
+        Ok(()) => next.run(request).await,
+        Err(reason) => Problem::forbidden(reason).into_response(),
+    }
+}
+
+/// Responds to any request with `problem`.
+pub(super) async fn reject(problem: Problem, request: Request) -> Problem {
+    if !request.headers().contains_key(header::EXPECT) {
+        discard(&mut request.into_body().into_data_stream()).await;
+    }
+    problem
 }
 
 /// Rejects a request that would otherwise succeed with another meaning than its sender's.
 pub(super) async fn reject_ambiguity(mut request: Request, next: Next) -> Response {
-    if let Some(reason) = ambiguity(&request) {
-        return Problem::bad_request(reason).into_response();
+    let problem = ambiguity_of_target(&request).or_else(|| ambiguity_of_body(&request));
+    if let Some(reason) = problem.map(String::from).or_else(|| ambiguity_of_headers(&request)) {
+        return reject(Problem::bad_request(reason), request).await.into_response();
     }
 
-    let takes_no_body = matches!(*request.method(), Method::GET | Method::DELETE);
+    let takes_no_body = matches!(*request.method(), Method::GET | Method::HEAD | Method::DELETE);
     if !takes_no_body {
         return next.run(request).await;
     }
@@ -84,7 +74,50 @@ async fn is_empty(body: Body) -> bool {
     body.is_end_stream() || matches!(timeout(BODY_TIME, to_bytes(body, 0)).await, Ok(Ok(_)))
 }
 
-fn ambiguity(request: &Request) -> Option<String> {
+fn ambiguity_of_target(request: &Request) -> Option<&'static str> {
+    let uri = request.uri();
+    let hosts = request.headers().get_all(header::HOST).iter().count();
+    // The health checks of some load balancers send no `Host`.
+    let needs_host = request.version() == Version::HTTP_11 && uri.path().starts_with("/v1/");
+    let is_escape = |rest: &str| {
+        rest.as_bytes()
+            .first_chunk::<2>()
+            .is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
+    };
+
+    if hosts > 1 || hosts == 0 && needs_host {
+        Some("the header Host is missing or repeated; send it once")
+    } else if !uri.path_and_query()?.as_str().split('%').skip(1).all(is_escape) {
+        Some("the URL has a `%` without two hexadecimal digits; write a percent sign as %25")
+    } else if uri.path().split('/').any(|segment| matches!(segment, "." | "..")) {
+        Some(
+            "the path has a segment `.` or `..`, which most clients and proxies resolve; write the \
+             slashes and dots of such a key as %2F and %2E",
+        )
+    } else {
+        None
+    }
+}
+
+fn ambiguity_of_body(request: &Request) -> Option<&'static str> {
+    let headers = request.headers();
+    let takes_body = matches!(*request.method(), Method::PUT | Method::POST);
+    let codings = headers.get_all(header::TRANSFER_ENCODING).iter().count();
+
+    // In HTTP/1.1, such a request has an empty body. HTTP/1.0 requires the length (RFC 1945, 7.2.2).
+    if takes_body
+        && request.version() == Version::HTTP_10
+        && !headers.contains_key(header::CONTENT_LENGTH)
+    {
+        Some("the request has no Content-Length, which HTTP/1.0 requires; add that header")
+    } else if codings > 1 {
+        Some("the header Transfer-Encoding is repeated; send it once")
+    } else {
+        None
+    }
+}
+
+fn ambiguity_of_headers(request: &Request) -> Option<String> {
     let headers = request.headers();
     let differs =
         |name: &&str| headers.get_all(*name).iter().any(|value| Some(value) != headers.get(*name));
@@ -234,16 +267,17 @@ pub(super) async fn read_body(
         Problem::new(StatusCode::REQUEST_TIMEOUT, "request_timeout", reason)
     })?;
     if result.is_err() {
-        let _too_slow = timeout(DISCARD_TIME, discard(&mut chunks)).await;
+        discard(&mut chunks).await;
     }
     result
 }
 
-/// Reads the rest of a rejected body, up to [`DISCARD_BYTES_MAX`].
+/// Reads the rest of a rejected body, up to [`DISCARD_BYTES_MAX`] and [`DISCARD_TIME`].
 async fn discard(chunks: &mut BodyDataStream) {
+    let deadline = Instant::now() + DISCARD_TIME;
     let mut bytes = 0;
     while bytes < DISCARD_BYTES_MAX
-        && let Some(Ok(chunk)) = chunks.next().await
+        && let Ok(Some(Ok(chunk))) = timeout_at(deadline, chunks.next()).await
     {
         bytes += chunk.len();
     }

@@ -22,7 +22,8 @@ use super::{
     Shared,
     error::{JSON, Problem, line, respond},
     request::{
-        Parameters, decode, idempotency_key_of, read_body, reject_ambiguity, reject_web_pages,
+        Parameters, decode, idempotency_key_of, read_body, reject, reject_ambiguity,
+        reject_web_pages,
     },
     watch::watch,
 };
@@ -74,7 +75,7 @@ pub(super) fn all(shared: &Arc<Shared>) -> Router {
 /// Returns routes that serve the probes, and respond to everything else with `problem`.
 pub(super) fn only_probes(shared: &Arc<Shared>, problem: Problem) -> Router {
     probes()
-        .fallback(move || std::future::ready(problem.clone()))
+        .fallback(move |request| reject(problem, request))
         .layer(from_fn_with_state(Arc::clone(shared), reject_web_pages))
         .with_state(Arc::clone(shared))
 }
@@ -116,9 +117,8 @@ impl Shared {
         let body = self.reserve(body.into()).ok_or_else(Problem::overloaded)?;
         let headers = [
             (header::CONTENT_TYPE, content_type),
-            // A browser must not run a stored value as a page, and a proxy must not cache it.
+            // A browser must not run a stored value as a page.
             (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-            (header::CACHE_CONTROL, "no-store"),
         ];
         Ok((headers, body).into_response())
     }

@@ -3,23 +3,34 @@
 //! A watcher normally gets its changes from the local replica. When it starts, and whenever it has
 //! missed some of those, it reads the history linearizably until it has caught up.
 
-use std::{collections::VecDeque, fmt::Write, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    fmt::Display,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use axum::{
-    body::Body,
+    body::{Body, to_bytes},
     extract::State,
-    http::{HeaderMap, StatusCode, Uri, header},
+    http::{HeaderMap, Request, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
-use raft_json::{Value, json};
+use raft_json::json;
 use tokio::{
     sync::OwnedSemaphorePermit,
     time::{Instant, sleep, timeout},
 };
 
-use super::{SMALL_BYTES, Shared, error::Problem, request::Parameters, watchers_max};
+use super::{
+    SMALL_BYTES, Shared,
+    error::Problem,
+    request::Parameters,
+    texts::{NoRoom, Room},
+    watchers_max,
+};
 use crate::{
     api::{Api, Failure, PROGRESS_INTERVAL, check_key},
     event_id::EventId,
@@ -33,6 +44,11 @@ use crate::{
 /// The interval between comments on a silent stream, which reveal a dead connection to both sides.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The size from which a chunk gets no further change, and from which a change is a chunk of its own.
+const CHUNK_BYTES: usize = SMALL_BYTES / 2;
+/// The memory of an event apart from its key and value.
+const EVENT_BYTES: usize = 160;
+const EVENT_STREAM: &str = "text/event-stream";
 
 /// Returns the keys to watch, and the id after which the watch resumes.
 fn parse_request(uri: &Uri, headers: &HeaderMap) -> Result<(Keys, Option<EventId>), Problem> {
@@ -91,6 +107,9 @@ pub(super) async fn watch(
         start,
         cursor,
         backlog: VecDeque::new(),
+        backlog_end: cursor,
+        page: None,
+        room: None,
         is_behind: after.is_some(),
         last_sent: cursor,
         last_sent_at: Instant::now(),
@@ -100,15 +119,50 @@ pub(super) async fn watch(
 
     let rest = watcher.into_stream();
     let chunks = stream::iter([Bytes::from(ready)]).chain(rest).map(Ok::<_, !>);
-    let headers = [
-        (header::CONTENT_TYPE, "text/event-stream; charset=utf-8"),
-        (header::CACHE_CONTROL, "no-store"),
-    ];
-    Ok((headers, Body::from_stream(chunks)).into_response())
+    Ok(event_stream(Body::from_stream(chunks)))
 }
 
-fn notice(name: &str, data: &Value) -> String {
+fn event_stream(body: Body) -> Response {
+    ([(header::CONTENT_TYPE, format!("{EVENT_STREAM}; charset=utf-8"))], body).into_response()
+}
+
+/// A standard client of server-sent events, which stops for good at any status other than 200.
+pub(super) struct EventSource {
+    last_id: String,
+}
+
+impl EventSource {
+    /// Recognizes such a client by its header `Accept`. Other clients keep the status of a failure.
+    pub(super) fn of<B>(request: &Request<B>) -> Option<Self> {
+        let texts =
+            |name| request.headers().get_all(name).into_iter().flat_map(|value| value.to_str());
+        let is_standard = request.uri().path() == "/v1/watch"
+            && texts("accept").any(|types| types.to_ascii_lowercase().contains(EVENT_STREAM));
+        if !is_standard {
+            return None;
+        }
+        Some(Self { last_id: texts("last-event-id").next().unwrap_or_default().into() })
+    }
+
+    /// Turns a temporary failure into a stream that has only the event `error`.
+    pub(super) async fn keep_reconnecting(self, response: Response) -> Response {
+        if !response.status().is_server_error() {
+            return response;
+        }
+
+        let problem = to_bytes(response.into_body(), SMALL_BYTES).await.unwrap_or_default();
+        let event = notice("error", &String::from_utf8_lossy(problem.trim_ascii_end()));
+        // According to the standard, a first event without an id makes the client forget its position.
+        event_stream(format!("retry: 1000\nid: {}\n{event}", self.last_id).into())
+    }
+}
+
+fn notice(name: &str, data: &impl Display) -> String {
     format!("event: {name}\ndata: {data}\n\n")
+}
+
+fn size_of(event: &Event) -> usize {
+    event.key.len() + event.written.as_ref().map_or(0, |(_, value)| value.len()) + EVENT_BYTES
 }
 
 struct Watcher {
@@ -118,8 +172,14 @@ struct Watcher {
     start: EventId,
     /// All changes up to this position have been sent.
     cursor: Position,
-    /// The changes from the local replica that have not been sent yet.
-    backlog: VecDeque<std::sync::Weak<Event>>,
+    /// The changes that have not been sent yet. The local history or `page` owns them.
+    backlog: VecDeque<Weak<Event>>,
+    /// The position up to which the backlog is complete.
+    backlog_end: Position,
+    /// The changes that were read from the history, if there is memory to keep them.
+    page: Option<(Vec<Arc<Event>>, OwnedSemaphorePermit)>,
+    /// The memory for the next change, if the watcher has had to wait for it.
+    room: Option<Room>,
     /// Whether the changes after the backlog must be read from the history.
     is_behind: bool,
     /// The cursor at the time of the latest chunk, which the client may not have received yet.
@@ -148,10 +208,12 @@ impl Watcher {
     }
 
     /// Waits for the next chunk of the stream. An error ends the stream.
+    ///
+    /// The connection asks for a chunk only when it can send, so a client that does not read causes no work.
     async fn next(&mut self) -> Result<Bytes, Problem> {
         loop {
             self.shared.check_delivery().await?;
-            let (text, until) = if !self.backlog.is_empty() {
+            let chunk = if !self.backlog.is_empty() {
                 self.drain_backlog()
             } else if self.is_behind {
                 self.catch_up().await?
@@ -159,89 +221,106 @@ impl Watcher {
                 self.await_delivery().await
             };
 
-            if text.is_empty() {
-                self.cursor = until;
-                match self.idle_chunk() {
-                    Some(chunk) => return Ok(chunk.into()),
-                    None => continue,
+            match chunk {
+                Err(no_room) => self.room = self.shared.texts.wait_for(no_room).await,
+                Ok(chunk) if !chunk.is_empty() => {
+                    self.record_sent();
+                    return Ok(chunk);
+                }
+                Ok(_) => {
+                    if let Some(chunk) = self.idle_chunk() {
+                        return Ok(chunk.into());
+                    }
                 }
             }
-            if let Some(chunk) = self.shared.reserve(text.into()) {
-                self.cursor = until;
-                self.record_sent();
-                return Ok(chunk);
-            }
-
-            // There is no memory for the chunk now, so its changes are read again later.
-            self.fall_back_to_history();
-            sleep(RETRY_PAUSE).await;
         }
     }
 
     fn record_sent(&mut self) {
         self.last_sent = self.cursor;
         self.last_sent_at = Instant::now();
+        self.room = None;
     }
 
-    fn fall_back_to_history(&mut self) {
-        self.backlog = VecDeque::new();
-        self.is_behind = true;
+    fn encode(start: EventId, event: &Event) -> String {
+        let id = start.at(event.position);
+        format!("id: {id}\ndata: {}\n\n", json::event(event, id))
     }
 
-    fn write_event(&self, event: &Event, out: &mut String) {
-        let id = self.start.at(event.position);
-        let _infallible = write!(out, "id: {id}\ndata: {}\n\n", json::event(event, id));
-    }
-
-    /// Returns the text of the next changes, and the position up to which it is complete.
-    fn drain_backlog(&mut self) -> (String, Position) {
+    /// Returns the text of the next changes, which may be empty, and moves the cursor past them.
+    fn drain_backlog(&mut self) -> Result<Bytes, NoRoom> {
         let mut text = String::new();
-        let mut until = self.cursor;
+        let mut large = None;
 
-        while text.len() < SMALL_BYTES / 2
-            && let Some(event) = self.backlog.pop_front()
+        while text.len() < CHUNK_BYTES
+            && large.is_none()
+            && let Some(event) = self.backlog.front()
         {
-            match event.upgrade() {
-                Some(event) if event.position <= until => {}
-                Some(event) => {
-                    self.write_event(&event, &mut text);
-                    until = event.position;
-                }
-                None => self.fall_back_to_history(),
+            let Some(event) = event.upgrade() else {
+                self.backlog.clear();
+                self.backlog_end = self.cursor;
+                self.is_behind = true;
+                break;
+            };
+
+            let encode = || Self::encode(self.start, &event);
+            if event.position <= self.cursor {
+                // A page of the history has already delivered this change.
+            } else if size_of(&event) < CHUNK_BYTES {
+                text += &encode();
+            } else if text.is_empty() {
+                large = Some(self.shared.texts.get(event.position, self.room.take(), encode)?);
+            } else {
+                break;
             }
+            self.cursor = self.cursor.max(event.position);
+            self.backlog.pop_front();
         }
-        (text, until)
+
+        if self.backlog.is_empty() {
+            self.backlog = VecDeque::new();
+            self.page = None;
+            self.cursor = self.cursor.max(self.backlog_end);
+        }
+        Ok(large.unwrap_or_else(|| text.into()))
     }
 
-    async fn catch_up(&mut self) -> Result<(String, Position), Problem> {
+    /// Reads a page of the history, and returns its first chunk.
+    async fn catch_up(&mut self) -> Result<Result<Bytes, NoRoom>, Problem> {
         // The read will cover everything that the local replica has published so far.
         self.subscription.take();
 
-        let mut text = String::new();
-        match self.shared.read(|api| api.changes(&self.keys, self.cursor)).await {
-            Ok(changes) => {
-                for event in &changes.events {
-                    self.write_event(event, &mut text);
-                }
-                self.is_behind = changes.has_more;
-                Ok((text, changes.until))
-            }
+        let changes = match self.shared.read(|api| api.changes(&self.keys, self.cursor)).await {
             Err(Failure::Cluster(_)) => {
                 sleep(RETRY_PAUSE).await;
-                Ok((text, self.cursor))
+                return Ok(Ok(Bytes::new()));
             }
-            Err(failure) => Err(failure.into()),
+            result => result?,
+        };
+        self.backlog = changes.events.iter().map(Arc::downgrade).collect();
+        self.backlog_end = changes.until;
+        self.is_behind = changes.has_more;
+        let chunk = self.drain_backlog();
+
+        // Without memory for the page, its rest is read again once the client has taken the chunk.
+        let bytes: usize = changes.events.iter().map(|event| size_of(event)).sum();
+        if !self.backlog.is_empty()
+            && let Ok(permit) =
+                Arc::clone(&self.shared.history_bytes).try_acquire_many_owned(bytes as u32)
+        {
+            self.page = Some((changes.events, permit));
         }
+        Ok(chunk)
     }
 
-    async fn await_delivery(&mut self) -> (String, Position) {
+    /// Waits briefly for changes from the local replica, and returns their first chunk.
+    async fn await_delivery(&mut self) -> Result<Bytes, NoRoom> {
         let _idle = timeout(PROGRESS_INTERVAL, self.subscription.arrival()).await;
         let (Delivery { events, has_missed }, head) = self.subscription.take();
         self.backlog = events;
+        self.backlog_end = if has_missed { self.cursor } else { head };
         self.is_behind = has_missed;
-
-        let is_idle = self.backlog.is_empty() && !has_missed;
-        (String::new(), if is_idle { self.cursor.max(head) } else { self.cursor })
+        self.drain_backlog()
     }
 
     /// Returns the chunk that is due on an idle stream: a newer id, a warning or a keep-alive.
@@ -255,8 +334,6 @@ impl Watcher {
             let reason = "this server has no contact with a leader, so changes are delayed; wait, or \
                        resume at another server with Last-Event-ID";
             format!("id: {id}\n{}", notice("stalled", &json::error(json::STALLED, reason)))
-        } else if !self.backlog.is_empty() {
-            return None;
         } else if self.cursor > self.last_sent && silence >= PROGRESS_INTERVAL {
             format!("id: {id}\n\n")
         } else if silence >= KEEP_ALIVE_INTERVAL {

@@ -206,3 +206,45 @@ fn the_http_port_rejects_the_certificate_of_a_removed_node() {
     assert!(list("n2.pem").contains("has been removed"));
     assert!(list("client.pem").contains("items"));
 }
+
+/// Only root can start the processes of other users.
+#[test]
+#[cfg(target_os = "linux")]
+fn other_users_get_only_the_probes_unless_they_are_allowed() {
+    use std::os::unix::{fs::PermissionsExt, process::CommandExt};
+
+    const ALLOWED: u32 = 65_533;
+    const NOBODY: u32 = 65_534;
+    if !rustix::process::geteuid().is_root() {
+        return eprintln!("SKIPPED: this test needs root");
+    }
+
+    // Other users may be unable to reach the build directory.
+    let dir = tempfile::tempdir().unwrap();
+    let program = dir.path().join("kv");
+    fs::copy(KV, &program).unwrap();
+    fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
+
+    let http = free_addresses(1, []).unwrap().remove(0);
+    let flags = ["--http", &http, "--allow-users", &ALLOWED.to_string()];
+    let (_servers, address) = single(dir.path(), &flags, None);
+    let run = |user, program: &Path, arguments: &[&str]| {
+        result_of(&Command::new(program).args(arguments).uid(user).gid(user).output().unwrap())
+    };
+    let curl = |user, address: &str, path: &str| {
+        let url = format!("http://{address}{path}");
+        run(user, "curl".as_ref(), &["-q", "-s", "--noproxy", "*", &url]).text
+    };
+
+    run(ALLOWED, &program, &["put", "a", "secret", "--servers", &address]).assert_success();
+    wait_for("the HTTP port", || curl(ALLOWED, &http, "/v1/keys/a").contains("secret"));
+
+    // The client must not wait for its timeout.
+    let get = ["get", "a", "--servers", &address, "--timeout", "1h"];
+    run(NOBODY, &program, &get).assert_reports(2, "--allow-users 65534");
+    assert!(curl(NOBODY, &http, "/v1/keys/a").contains("--allow-users 65534"));
+    for port in [&address, &http] {
+        assert_eq!(curl(NOBODY, port, "/livez").trim(), "ready");
+        assert!(curl(NOBODY, port, "/metrics").contains("kv_term"));
+    }
+}

@@ -316,3 +316,73 @@ fn a_watch_ends_on_a_removed_server_and_resumes_only_in_its_own_cluster() {
     let watch = ["watch", "a", "--count", "1", "--after", id];
     assert_eq!(run_kv(&other.servers.addresses()[0], &watch).code, 2);
 }
+
+/// Sends `request` unchanged, and returns the whole response.
+fn exchange(cluster: &Cluster, request: &str) -> String {
+    let mut socket = TcpStream::connect(&cluster.http[0]).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    socket.write_all(request.as_bytes()).unwrap();
+    std::io::read_to_string(socket).unwrap()
+}
+
+#[test]
+fn ambiguous_urls_and_bodies_change_nothing_and_no_response_is_cached() {
+    let cluster = Cluster::start(1, &[]);
+    let host = "Host: localhost\r\n";
+    let chunked = "Transfer-Encoding: chunked\r\n";
+    for (line, headers, body, status) in [
+        ("PUT /v1/keys/a HTTP/1.0", String::new(), "x", 400),
+        ("PUT /v1/keys/a HTTP/1.1", String::new(), "", 400),
+        ("PUT /v1/keys/a HTTP/1.1", host.repeat(2), "", 400),
+        ("PUT /v1/keys/a HTTP/1.1", [host, chunked, chunked].concat(), "0\r\n\r\n", 400),
+        ("PUT /v1/keys/100% HTTP/1.1", host.into(), "", 400),
+        ("PUT /v1/keys/a?value_is=%zz HTTP/1.1", host.into(), "", 400),
+        ("PUT /v1/keys/b/../a HTTP/1.1", host.into(), "", 400),
+        ("PUT http://page.test/v1/keys/a HTTP/1.1", host.into(), "", 403),
+        ("GET /v1/keys/b%2F..%2F100%25 HTTP/1.1", host.into(), "", 404),
+        ("GET /v1/watch?after=99999 HTTP/1.1", host.into(), "", 410),
+        ("GET /livez HTTP/1.1", String::new(), "", 200),
+    ] {
+        let request = format!("{line}\r\n{headers}Connection: close\r\n\r\n{body}");
+        let response = exchange(&cluster, &request);
+        assert_eq!(status_of(response.as_bytes()), status, "{request}{response}");
+        assert!(response.contains("cache-control: no-store"), "{response}");
+    }
+    assert_eq!(cluster.ok(0, "GET /v1/usage", b"")["keys"], 0);
+}
+
+#[test]
+fn an_event_source_gets_a_temporary_failure_as_an_event_with_its_id() {
+    let mut cluster = Cluster::start(2, &["--timeout", "1s"]);
+    let accept = "Accept: text/event-stream\r\n";
+    wait_for("a write", || cluster.call(0, "PUT /v1/keys/a", "", b"").status == 200);
+    cluster.call(0, "GET /v1/watch?after=99999", accept, b"").assert_error(410, "unknown_position");
+
+    cluster.servers.kill(NodeId(2)).unwrap();
+    wait_for("the outage", || cluster.call(0, "GET /readyz", "", b"").status == 503);
+    cluster.call(0, "GET /v1/watch", "", b"").assert_error(503, "unavailable");
+
+    let response = cluster.call(0, "GET /v1/watch", &format!("{accept}Last-Event-ID: 3\r\n"), b"");
+    let text = response.body.as_str().unwrap();
+    assert_eq!(response.status, 200);
+    assert!(text.contains("\nid: 3\nevent: error\ndata: {\"error\":\"unavailable\""), "{text}");
+    assert!(text.ends_with("}\n\n"), "{text}");
+}
+
+#[test]
+fn watchers_that_do_not_read_delay_neither_reads_nor_other_watchers() {
+    let cluster = Cluster::start(1, &[]);
+    // A copy of one value for each of them would exceed all memory for responses.
+    let _stalled: Vec<_> = (0..300).map(|_| cluster.watch(0, "", "")).collect();
+    let live = cluster.watch(0, "", "");
+    let sizes = [VALUE_BYTES_MAX, 1, VALUE_BYTES_MAX, 5_000, 5_000, 9_000, VALUE_BYTES_MAX];
+    for size in sizes {
+        cluster.ok(0, "PUT /v1/keys/a", &vec![b'x'; size]);
+    }
+
+    let size = |object: Value| object["value"].as_str().unwrap().len();
+    for watcher in [live, cluster.watch(0, "after=0", "")] {
+        assert_eq!(watcher.take(sizes.len()).map(size).collect::<Vec<_>>(), sizes);
+    }
+    assert_eq!(size(cluster.ok(0, "GET /v1/keys/a", b"")), VALUE_BYTES_MAX);
+}
