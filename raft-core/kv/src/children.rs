@@ -99,6 +99,8 @@ impl Children {
                 std::env::vars_os()
                     .filter(|(name, _)| !name.as_encoded_bytes().starts_with(b"KV_")),
             )
+            // Only Linux can tell users apart, and these servers hold only the data of a trial.
+            .envs(cfg!(not(target_os = "linux")).then_some(("KV_ALLOW_USERS", "all")))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(log)
