@@ -21,7 +21,7 @@ jobs:
     outputs:
       scripts: ${{ steps.list.outputs.scripts }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - id: list
         working-directory: .ci/nightly
         run: echo "scripts=$(jq -cn '$ARGS.positional' --args -- *)" >> "$GITHUB_OUTPUT"
@@ -38,7 +38,7 @@ jobs:
     env:
       SCRIPT: ${{ matrix.script }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The checks of upgrades and of the public interface build older commits.
           fetch-depth: 0
