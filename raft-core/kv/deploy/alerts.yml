@@ -8,6 +8,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not respond."
+      # The other rules have no series to test when all targets have vanished.
+      - alert: KvAllDown
+        expr: absent(up{job="kv"} == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No server of the job kv responds, or the job has no targets."
       - alert: KvNoLeader
         expr: kv_has_leader == 0
         for: 30s
