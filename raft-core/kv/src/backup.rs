@@ -63,7 +63,7 @@ pub fn restore(file: &Path, data: &Path) -> Result<ExitCode, Trouble> {
 /// Does the same as [`restore`], and advances the log index by `gap`.
 pub fn restore_with_gap(file: &Path, data: &Path, gap: u64) -> Result<ExitCode, Trouble> {
     let restored = Maintenance::new().gap(gap).restore(file, data)?;
-    print_change(format!("{restored}, then start them with --new"))?;
+    print_change(format!("{restored}, then start them and run `kv init`"))?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -73,7 +73,7 @@ pub struct Serve {
     /// Also serve the probes and metrics at this address, without TLS
     #[arg(long, env = "KV_PROBES", value_name = "ADDRESS")]
     probes: Option<String>,
-    /// If the directory is empty, bootstrap a cluster of all peers
+    /// If all peers are on this host and their directories are empty, create a cluster without `kv init`
     #[arg(long, env = "KV_NEW", value_parser = BoolishValueParser::new())]
     new: bool,
     /// If the directory is empty, join the cluster at ADDRESS, or else wait for `kv member add`

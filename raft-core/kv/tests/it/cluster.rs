@@ -272,7 +272,6 @@ fn invalid_starts_are_rejected_with_a_reason() {
 
     let free = "127.0.0.1:0";
     let empty = dir.path().join("empty");
-    assert_rejected(serve(&empty, free, &[]), "holds no data");
     assert_rejected(serve(&empty, "0.0.0.0:0", &["--new"]), "can be reached from other hosts");
     let taken = TcpListener::bind(free).unwrap();
     assert_rejected(

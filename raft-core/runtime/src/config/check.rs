@@ -194,23 +194,26 @@ impl Config {
             "--auto-join needs the addresses of the initial members: set --peers"
         );
 
-        let is_initial = self.may_bootstrap && self.server.peers.contains_key(&self.server.id);
+        let is_initial = self.server.peers.contains_key(&self.server.id);
         self.server.start = match (self.join.is_empty(), self.waits_until_added) {
             (false, _) => Start::Join,
             (true, false) if joins_automatically && !is_initial => Start::Join,
-            (true, false) if self.may_bootstrap => Start::Bootstrap,
-            (true, _) => Start::Wait,
+            (true, false) => Start::Bootstrap,
+            (true, true) => Start::Wait,
         };
 
-        self.storage.may_create = self.may_bootstrap || self.is_newcomer();
-        self.common.settings.seeds.clone_from(&self.join);
-        if joins_automatically {
-            let others = self.peers.iter().filter(|(id, _)| *id != self.server.id);
-            self.common.settings.seeds.extend(others.map(|(_, address)| address.clone()));
-        }
+        let others = self.peers.iter().filter(|(id, _)| *id != self.server.id);
+        let others = others.map(|(_, address)| address);
+        let all: Vec<String> = self.join.iter().chain(others).cloned().collect();
+        let addresses = |uses_peers| if uses_peers { all.clone() } else { self.join.clone() };
+        self.common.settings.seeds = addresses(joins_automatically);
+        self.server.join_addresses = addresses(joins_automatically || self.waits_until_added);
+        self.storage.may_create = true;
 
         require!(
-            self.server.start != Start::Bootstrap || self.peers.len() <= VOTERS_MAX,
+            self.server.start != Start::Bootstrap
+                || self.server.needs_init
+                || self.peers.len() <= VOTERS_MAX,
             "--peers lists {} nodes, and a cluster has at most {VOTERS_MAX} voters: add the others \
              as learners later",
             self.peers.len()
@@ -312,14 +315,39 @@ impl Config {
             "--join has only this node's own address, {own}: give the address of a member"
         );
 
+        let mut others = self.peers.iter().filter(|(id, _)| *id != self.server.id);
+        let is_one_host =
+            listener.is_local_network() || others.all(|(_, address)| is_loopback(address));
+        self.server.needs_init |= !is_one_host;
+
         self.server.advertise = own;
         Ok(listener)
+    }
+}
+
+/// Names other than `localhost` are not resolved, because their addresses can change.
+fn is_loopback(address: &str) -> bool {
+    match address.parse::<SocketAddr>() {
+        Ok(address) => address.ip().to_canonical().is_loopback(),
+        Err(_) => {
+            address.rsplit_once(':').is_some_and(|(host, _)| host.eq_ignore_ascii_case("localhost"))
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_loopback_address_counts_as_this_host() {
+        for address in ["127.0.0.2:1", "[::1]:1", "[::ffff:127.0.0.1]:1", "LocalHost:1"] {
+            assert!(is_loopback(address), "{address}");
+        }
+        for address in ["192.0.2.1:1", "[2001:db8::1]:1", "localhost.example.com:1", "db1:1"] {
+            assert!(!is_loopback(address), "{address}");
+        }
+    }
 
     #[test]
     fn a_program_that_aborts_must_accept_the_consequences() {

@@ -34,7 +34,7 @@ struct RaftFlags {
     /// If the directory is empty, wait until an operator adds this node
     #[arg(long)]
     wait_until_added: bool,
-    /// Never create a new cluster; recommended once the cluster exists
+    /// Wait for the command `init` even if all initial members are on this host
     #[arg(long)]
     no_bootstrap: bool,
     /// Stop if the data is corrupt, instead of rebuilding it from the other members
@@ -132,7 +132,7 @@ impl RaftFlags {
         }
 
         config.waits_until_added |= self.wait_until_added;
-        config.may_bootstrap &= !self.no_bootstrap;
+        config.server.needs_init |= self.no_bootstrap;
         config.server.repairs &= !self.no_repair;
         config.server.compares_automatically &= !self.no_automatic_comparison;
         config.is_insecure |= self.insecure;

@@ -53,7 +53,6 @@ pub struct Config {
     advertise: Option<String>,
     join: Vec<String>,
     waits_until_added: bool,
-    may_bootstrap: bool,
     is_insecure: bool,
     accepts_panic_abort: bool,
     link_timeout: Option<Duration>,
@@ -87,7 +86,6 @@ impl Default for Config {
             advertise: None,
             join: Vec::new(),
             waits_until_added: false,
-            may_bootstrap: true,
             is_insecure: false,
             accepts_panic_abort: false,
             link_timeout: None,
@@ -136,8 +134,10 @@ impl Config {
         self
     }
 
-    /// Sets the id and address of each initial member, including this node. The cluster bootstraps
-    /// when all of them are reachable and all their directories are empty.
+    /// Sets the id and address of each initial member, including this node.
+    ///
+    /// [`Admin::init`](crate::Admin::init) creates the cluster once all of them are running. If all are on
+    /// this host, which means at loopback addresses or in this process, they need no such call.
     pub fn peers(mut self, peers: impl IntoIterator<Item = (u64, impl Into<String>)>) -> Self {
         self.peers = peers.into_iter().map(|(id, address)| (NodeId(id), address.into())).collect();
         self
@@ -168,6 +168,8 @@ impl Config {
 
     /// Makes a node with an empty directory ask the cluster at these addresses to add it as a
     /// voter. One address that responds is enough.
+    ///
+    /// A node that has the data of another cluster serves nothing, and logs why.
     pub fn join(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.join = addresses.into_iter().map(Into::into).collect();
         self
@@ -191,13 +193,11 @@ impl Config {
         self
     }
 
-    /// Forbids this node to bootstrap a cluster. An empty directory is then an error, unless the
-    /// node joins or waits to be added.
-    ///
-    /// Use this in production once the cluster exists. Otherwise, if all volumes are missing, the
-    /// nodes create a new, empty cluster.
+    /// Makes even a cluster on one host, such as a cluster of one, wait for
+    /// [`Admin::init`](crate::Admin::init). By default, such a cluster is created whenever all its
+    /// directories are empty. A cluster on several hosts always waits.
     pub const fn no_bootstrap(mut self) -> Self {
-        self.may_bootstrap = false;
+        self.server.needs_init = true;
         self
     }
 

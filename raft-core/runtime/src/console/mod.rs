@@ -22,6 +22,10 @@ use crate::{Admin, Backup, Error, Result};
 #[derive(Clone, Debug, clap::Subcommand)]
 #[non_exhaustive]
 pub enum AdminCommand {
+    /// Create a new cluster, once all its initial members are running
+    ///
+    /// The exit code is 1 if the cluster already exists.
+    Init,
     /// Print the status of all servers
     Status,
     /// List the members with their roles
@@ -108,8 +112,8 @@ impl Console {
         self
     }
 
-    /// Runs `command`. Returns `false` if there is no leader for a status, if the replicas differ, or if a
-    /// node to remove is not a member.
+    /// Runs `command`. Returns `false` if there is no leader for a status, if the replicas differ, if a
+    /// node to remove is not a member, or if the cluster to create exists.
     ///
     /// # Errors
     /// Returns an error if the command is rejected, fails, or cannot compare every member and finds no
@@ -120,6 +124,7 @@ impl Console {
         }
 
         match *command {
+            AdminCommand::Init => self.init(),
             AdminCommand::Status => self.status(),
             AdminCommand::Members => self.list_members(),
             AdminCommand::Compare => self.compare(),
@@ -153,6 +158,18 @@ impl Console {
     fn reject_json(&self) -> Result<()> {
         let reason = "this command does not print JSON; leave --json out";
         if self.prints_json { Err(Error::Config(reason.into())) } else { Ok(()) }
+    }
+
+    fn init(&self) -> Result<bool> {
+        if self.is_named_group {
+            return Err(Error::Config(
+                "`init` creates the cluster of the hosts; leave --group out".into(),
+            ));
+        }
+        if self.admin.init().wait()? {
+            return print_change("the cluster has been created");
+        }
+        print("the cluster already exists; nothing was changed").map(|()| false)
     }
 
     fn compare(&self) -> Result<bool> {

@@ -205,6 +205,12 @@ impl Engine {
         self.host.as_ref().map(|host| host.metrics(now)).unwrap_or_default()
     }
 
+    /// Returns why the server is not ready, for its log.
+    #[cfg(feature = "io")]
+    pub(crate) fn why_not_ready(&self, now: Instant) -> Option<String> {
+        self.host.as_ref()?.why_not_ready(now)
+    }
+
     /// Returns one of the defences that have acted since they were last returned.
     pub fn take_defence(&mut self) -> Option<Defence> {
         self.host.as_mut()?.take_defence()
@@ -417,6 +423,9 @@ impl Engine {
         if let Some(book) = self.client.take_remote_book() {
             host.add_reported_addresses(&book);
         }
+        if let Some((address, finding)) = self.client.take_finding() {
+            host.on_finding(&address, finding);
+        }
         for frame in self.client.take_local_requests() {
             host.on_local_request(now, &mut self.network, &frame);
         }
@@ -448,7 +457,10 @@ impl Engine {
         self.leader_hint = hint;
         self.needs_turn |= self.client.has_local_answers();
 
-        if hint.is_none() && (host.is_joining() || host.is_repairing() || host.is_cut_off()) {
+        if let Some(peers) = host.unconfirmed_peers() {
+            self.client.search(peers);
+        } else if hint.is_none() && (host.is_joining() || host.is_repairing() || host.is_cut_off())
+        {
             self.client.search(host.claimed_addresses());
         }
         if let Some(join) = &mut self.join

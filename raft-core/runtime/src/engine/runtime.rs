@@ -156,7 +156,9 @@ impl Engine {
 
     /// Passes the news of the replicas to their handles.
     pub(super) fn notify_handles(&mut self, now: Instant) {
-        let Some(groups) = self.host.as_mut().and_then(|host| host.groups_mut()) else { return };
+        // The groups of a held host get no turn, so their work must not ask for one.
+        let host = self.host.as_mut().filter(|host| !host.is_held());
+        let Some(groups) = host.and_then(|host| host.groups_mut()) else { return };
         for (channel, news) in groups.take_news() {
             self.client.on_replica_news(now, channel, news);
         }

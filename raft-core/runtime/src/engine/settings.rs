@@ -80,6 +80,10 @@ pub struct ServerSettings {
     pub start: Start,
     /// Whether this node enters its cluster by itself after the loss of its disk, or after a removal.
     pub(crate) joins_automatically: bool,
+    /// The addresses of the cluster that this node is told to join, by itself or through an operator.
+    pub(crate) join_addresses: Vec<String>,
+    /// Whether an initial member bootstraps only when an operator asks for that.
+    pub(crate) needs_init: bool,
     /// How long an empty node waits for the members of an existing cluster before it bootstraps.
     pub(crate) bootstrap_delay: Duration,
     /// The options of the Raft node.
@@ -142,6 +146,8 @@ impl ServerSettings {
             peers: Book::new(),
             start: Start::Bootstrap,
             joins_automatically: false,
+            join_addresses: Vec::new(),
+            needs_init: false,
             bootstrap_delay: Duration::ZERO,
             options: default_options(),
             clients_max: 16_384,

@@ -8,6 +8,7 @@ mod all_groups;
 mod backup;
 mod catalogue;
 mod comparison;
+mod init;
 mod leadership;
 mod runtime;
 mod session;

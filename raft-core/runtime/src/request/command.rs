@@ -23,6 +23,8 @@ pub(crate) enum Command {
     Catalogue(CatalogueCommand),
     /// A notice from a client of release 0.2.0, which has no effect.
     ImplicitOwner,
+    /// Asks an initial member to bootstrap the cluster now.
+    Init,
 }
 
 /// A request to the leader of the hosts.

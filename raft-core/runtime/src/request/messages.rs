@@ -123,9 +123,8 @@ pub(crate) enum OperationReply {
 impl Operation {
     pub(crate) const fn effect(&self) -> Effect {
         match self {
-            Self::Core(Operate::Transfer(_)) | Self::Command(Command::Skip { .. }) => {
-                Effect::Possible
-            }
+            Self::Core(Operate::Transfer(_))
+            | Self::Command(Command::Skip { .. } | Command::Init) => Effect::Possible,
             _ => Effect::None,
         }
     }

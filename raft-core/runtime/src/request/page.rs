@@ -59,8 +59,9 @@ impl Page {
     fn at(path: &str) -> Option<Self> {
         match path {
             "/livez" => Some(Self::Probe(Health::is_live)),
-            "/readyz" | "/health" => Some(Self::Probe(Health::is_ready)),
-            "/metrics" | "/" => Some(Self::Metrics),
+            // A load balancer probes `/` unless it is given a path.
+            "/readyz" | "/health" | "/" => Some(Self::Probe(Health::is_ready)),
+            "/metrics" => Some(Self::Metrics),
             // A probe with a mistyped path must not pass.
             _ => None,
         }

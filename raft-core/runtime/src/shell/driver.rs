@@ -16,7 +16,7 @@ use tokio::{
 
 use super::{
     acceptor::Acceptor, clock::Clock, facade::Facade, network::Network, supervision::Supervision,
-    workers::Workers,
+    unready::UnreadyLog, workers::Workers,
 };
 use crate::{
     engine::{Action, Engine, Event, Level, Work},
@@ -49,6 +49,7 @@ pub(super) struct Driver {
     server: Option<ServerParts>,
     runner: Arc<Runner>,
     quick_work: Vec<Work>,
+    unready: UnreadyLog,
     /// Whether the latest turn did nothing but let other tasks run.
     has_let_callers_run: bool,
     next_tick: Instant,
@@ -79,6 +80,7 @@ impl Driver {
             server,
             runner,
             quick_work: Vec::new(),
+            unready: UnreadyLog::default(),
             has_let_callers_run: false,
             next_tick: Instant(0),
             timer_due: Instant(0),
@@ -151,6 +153,9 @@ impl Driver {
         if now >= self.next_tick {
             self.next_tick = Instant(now.0 + TICK_NS);
             self.publish_metrics();
+            if let Some(line) = self.unready.update(now, self.engine.why_not_ready(now)) {
+                self.log(Level::Warn, &line);
+            }
         }
         if is_busy
             || self.network.register(context.waker())

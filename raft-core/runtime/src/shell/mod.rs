@@ -18,6 +18,7 @@ mod service;
 mod signal;
 mod socket;
 mod supervision;
+mod unready;
 mod workers;
 
 use std::{

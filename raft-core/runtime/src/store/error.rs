@@ -34,9 +34,8 @@ pub enum StoreError {
     },
     /// The directory holds no data, and creating a node there was not allowed.
     #[error(
-        "{dir} holds no data. Allow a bootstrap (--new) to create a cluster, or use --join to join \
-         one. If this node has run before, its disk is lost: start it with --join, remove it from \
-         the cluster and add it again"
+        "{dir} holds no data; check the path. If this node has run there, its disk is lost: start it \
+         with --join, remove it from the cluster and add it again"
     )]
     #[non_exhaustive]
     NoData {
@@ -45,8 +44,8 @@ pub enum StoreError {
     },
     /// The directory holds a restored backup, and bootstrapping a cluster was not allowed.
     #[error(
-        "{dir} holds a restored backup, but no cluster yet. Start each restored node with --new \
-         and the same --peers, so that they bootstrap a cluster with its data"
+        "{dir} holds a restored backup, but no cluster yet. Start each restored node with the \
+         same --peers, and run `init` to create a cluster with its data"
     )]
     #[non_exhaustive]
     NotBootstrapped {

@@ -20,8 +20,12 @@ const BACKLOG: usize = 1_024;
 /// must pass only connections that it trusts, for example according to
 /// [`LocalUsers::access_of`](super::LocalUsers::access_of).
 pub fn feed(address: impl Into<String>) -> (Feeder, Box<dyn Listener>) {
+    new_feed(address.into(), false)
+}
+
+pub(super) fn new_feed(address: String, is_local_network: bool) -> (Feeder, Box<dyn Listener>) {
     let (sender, connections) = mpsc::channel(BACKLOG);
-    (Feeder(sender), Box::new(FedListener { address: address.into(), connections }))
+    (Feeder(sender), Box::new(FedListener { address, is_local_network, connections }))
 }
 
 /// Passes connections to a server. [`feed`] creates it.
@@ -46,12 +50,17 @@ impl Feeder {
 
 struct FedListener {
     address: String,
+    is_local_network: bool,
     connections: mpsc::Receiver<(Connection, String)>,
 }
 
 impl Listener for FedListener {
     fn address(&self) -> String {
         self.address.clone()
+    }
+
+    fn is_local_network(&self) -> bool {
+        self.is_local_network
     }
 
     fn poll_accept(&mut self, context: &mut Context<'_>) -> Poll<io::Result<(Connection, String)>> {

@@ -8,7 +8,7 @@ use std::{
 
 use raft_core::NodeId;
 
-use super::{Connecting, Connection, Feeder, Identity, Listener, Transport, feed};
+use super::{Connecting, Connection, Feeder, Identity, Listener, Transport, feed::new_feed};
 
 /// The bytes that may be in flight in each direction. The buffer grows only as needed.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -40,7 +40,7 @@ impl Transport for InProcess {
             return Err(ErrorKind::AddrInUse.into());
         }
 
-        let (feeder, listener) = feed(address);
+        let (feeder, listener) = new_feed(address.into(), true);
         listeners.insert(address.to_owned(), feeder);
         Ok(listener)
     }

@@ -103,6 +103,12 @@ pub trait Listener: Send + 'static {
     fn is_exposed(&self) -> bool {
         false
     }
+
+    /// Returns whether all addresses of this listener's network are on this host, as those of
+    /// [`InProcess`] are. Such a cluster needs no [`init`](crate::Admin::init). The default is `false`.
+    fn is_local_network(&self) -> bool {
+        false
+    }
 }
 
 impl<L: Listener> From<L> for Box<dyn Listener> {

@@ -107,21 +107,6 @@ fn an_exposed_listener_needs_consent_and_an_address_to_advertise() {
 }
 
 #[test]
-fn a_forbidden_bootstrap_needs_an_existing_directory() {
-    let directory = tempfile::tempdir().unwrap();
-    let config = || Config::new().data(directory.path().join("n1")).listen("127.0.0.1:0");
-    assert!(matches!(start(config().no_bootstrap(), Queue::default()), Err(Error::Store(_))));
-
-    let first = start(config(), Queue::default()).unwrap();
-    first.write(crate::enqueue("a")).wait().unwrap();
-    first.shutdown().wait().unwrap();
-
-    let second = start(config().no_bootstrap(), Queue::default()).unwrap();
-    assert_eq!(second.read(()).wait().unwrap(), 1);
-    second.shutdown().wait().unwrap();
-}
-
-#[test]
 fn a_second_start_reports_the_locked_directory_rather_than_the_port() {
     let directory = tempfile::tempdir().unwrap();
     let config = |address: &str| Config::new().data(directory.path()).listen(address);

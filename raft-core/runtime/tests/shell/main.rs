@@ -5,6 +5,7 @@
 #[cfg(feature = "tls")]
 mod access;
 mod blocking;
+mod bootstrap;
 mod config;
 #[cfg(unix)]
 mod console;

@@ -45,10 +45,12 @@ fn a_server_without_a_quorum_is_live_but_not_ready() {
 
         servers[0].shutdown().wait().unwrap();
         wait_until("it is not ready", || status_code(&server, "/readyz") == 503);
-        let codes =
-            ["/livez", "/health", "/metrics", "/healthy"].map(|path| status_code(&server, path));
-        assert_eq!(codes, [200, 503, 200, 404]);
-        wait_until("it has no leader", || sample(&get(&server, "/"), "raft_has_leader") == Some(0));
+        let codes = ["/livez", "/health", "/", "/metrics", "/healthy"]
+            .map(|path| status_code(&server, path));
+        assert_eq!(codes, [200, 503, 503, 200, 404]);
+        wait_until("it has no leader", || {
+            sample(&get(&server, "/metrics"), "raft_has_leader") == Some(0)
+        });
     }
 }
 
@@ -117,7 +119,9 @@ fn the_metrics_have_conventional_names_and_keep_the_earlier_ones() {
     }
 
     let value = |page: &str, name: &str| sample(page, &format!("raft_{name}"));
-    wait_until("the data is measured", || value(&get(&server, "/"), "data_size_bytes") > Some(0));
+    wait_until("the data is measured", || {
+        value(&get(&server, "/metrics"), "data_size_bytes") > Some(0)
+    });
 
     let page = server.metrics().wait().unwrap();
     let mut counters = page.lines().filter_map(|line| line.strip_suffix(" counter"));

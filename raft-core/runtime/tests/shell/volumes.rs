@@ -147,7 +147,8 @@ fn a_start_that_has_found_no_cluster_does_not_prevent_a_bootstrap() {
     let volume = Arc::new(MemoryFs::new());
     let initial = |id| config(&network, id).peers([(1, "n1"), (2, "n2")]).auto_join();
 
-    let early = start(initial(1).fs(volume.clone()).no_bootstrap(), Queue::default()).unwrap();
+    let early = config(&network, 1).fs(volume.clone()).peers([(2, "n2")]).auto_join();
+    let early = start(early, Queue::default()).unwrap();
     assert_eq!(early.health().wait().unwrap(), Health::NotMember);
     early.shutdown().wait().unwrap();
 
@@ -168,7 +169,7 @@ fn an_automatic_join_does_not_discard_a_restored_backup() {
         let config = Config::new().id(1).data(&data).transport(network.clone());
         config.peers([(1, "n1"), (2, "n2"), (3, "n3")]).auto_join()
     };
-    assert!(start_error(restored().no_bootstrap()).contains("has a restored backup"));
+    assert!(start_error(restored().join(["n2"])).contains("has a restored backup"));
 
     let server = start(restored(), Queue::default()).unwrap();
     std::thread::sleep(Duration::from_secs(3));

@@ -21,6 +21,7 @@ use crate::{
     Error,
     engine::{
         ConnectionId, Identity, Settings,
+        host::Finding,
         network::{
             Closed, Failure, FailureKind, Network, Owner, Watchdog,
             frame::{Control, Extension, Greeting, HEADER_BYTES, LinkLimits},
@@ -137,6 +138,8 @@ pub(super) struct Links {
     /// The latest address book from a remote server, until the local server has read it.
     pub(super) remote_book: Option<Book>,
     search: Search,
+    /// The result of a search at an address, until the local server has read it.
+    pub(super) finding: Option<(String, Finding)>,
     /// Whether the local server has asked for the next search, because it cannot find the cluster.
     is_local_server_lost: bool,
     last_failure: Option<String>,
@@ -168,6 +171,7 @@ impl Links {
             book_term: Term::ZERO,
             remote_book: None,
             search: Search::new(settings),
+            finding: None,
             is_local_server_lost: false,
             last_failure: None,
             timeout_ns,
@@ -485,6 +489,9 @@ impl Links {
             return Err(Failure::new(FailureKind::Unauthenticated, reason));
         }
 
+        if let Some(address) = &route {
+            self.finding = Some((address.clone(), Ok((node, theirs.cluster_id()))));
+        }
         self.on_greeting(theirs)?;
         self.last_failure = None;
         if !self.is_connected() {
@@ -637,6 +644,7 @@ impl Links {
         self.last_failure = Some(description.clone());
 
         let Target::Server(node) = target else {
+            self.finding.get_or_insert_with(|| (address.clone(), Err(failure.to_string())));
             self.search.on_failed(&address, failure);
             return;
         };

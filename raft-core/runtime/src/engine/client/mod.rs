@@ -34,6 +34,7 @@ use self::{
 };
 use super::{
     ConnectionId, Settings,
+    host::Finding,
     loopback::Loopback,
     network::{
         Closed, Failure, Incoming, Network,
@@ -166,6 +167,11 @@ impl Client {
     /// Returns the latest address book from a remote server, once.
     pub(super) const fn take_remote_book(&mut self) -> Option<Book> {
         self.links.remote_book.take()
+    }
+
+    /// Returns the result of a search at an address, once.
+    pub(super) const fn take_finding(&mut self) -> Option<(String, Finding)> {
+        self.links.finding.take()
     }
 
     /// Looks for the cluster on behalf of the local server, which has met `peers`.

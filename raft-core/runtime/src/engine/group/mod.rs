@@ -151,6 +151,9 @@ pub(super) trait Group: Any + Send {
     /// before polling.
     fn begin_turn(&mut self, now: Instant);
 
+    /// Drops the requests of the local handle in place of a turn. The handle repeats them.
+    fn discard_local_requests(&mut self);
+
     /// Returns the next output.
     ///
     /// # Errors

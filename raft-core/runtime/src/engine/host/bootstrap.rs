@@ -3,6 +3,10 @@
 //! The core derives the cluster id from the initial members' incarnations, which are random. Each
 //! incarnation is durable before it is announced, so all members compute the same id, even after a
 //! crash.
+//!
+//! Empty directories look the same at a first start and after the loss of all volumes, so a cluster on
+//! several hosts also needs an operator's `init`. That request is never stored: the member that receives
+//! it bootstraps at once or declines, and the others follow a peer whose configuration lists their disks.
 
 use std::collections::BTreeMap;
 
@@ -19,6 +23,9 @@ const REPORT_INTERVAL_NS: u64 = 2_000_000_000;
 /// The initial data in the proposal of a node whose restored backup is corrupt. No backup has it.
 const CORRUPT_BACKUP: (LogPosition, u64) = (LogPosition::new(Term::ZERO, LogIndex::ZERO), u64::MAX);
 
+const NEEDS_INIT: &str = "all initial members are running without a cluster. To create a new one, run \
+    the command `init` once. If they have had a cluster before, check their data directories instead";
+
 type Disks = BTreeMap<NodeId, Incarnation>;
 
 /// A bootstrap that waits for the other initial members.
@@ -30,6 +37,10 @@ pub(super) struct PendingBootstrap {
     report_at: Instant,
     /// The time until which this node only listens for an existing cluster.
     pub(super) listens_until: Option<Instant>,
+    /// Whether only an operator's request creates the cluster.
+    pub(super) needs_init: bool,
+    /// The latest reason to wait.
+    obstacle: String,
 }
 
 pub(super) enum Decision {
@@ -63,6 +74,8 @@ impl PendingBootstrap {
             incarnation,
             report_at: Instant(REPORT_INTERVAL_NS),
             listens_until: None,
+            needs_init: false,
+            obstacle: String::new(),
         }
     }
 
@@ -93,8 +106,13 @@ impl PendingBootstrap {
         self.listens_until.map_or(self.report_at, |until| until.min(self.report_at))
     }
 
-    /// Returns whether it is time to log why the bootstrap waits.
-    pub(super) fn take_report(&mut self, now: Instant) -> bool {
+    pub(super) fn obstacle(&self) -> &str {
+        &self.obstacle
+    }
+
+    /// Records why the bootstrap waits, and returns whether it is time to log that.
+    pub(super) fn wait(&mut self, now: Instant, reason: &str) -> bool {
+        reason.clone_into(&mut self.obstacle);
         let is_due = self.report_at <= now;
         if is_due {
             self.report_at = now.plus(REPORT_INTERVAL_NS.max(now.0 / 2));
@@ -102,8 +120,9 @@ impl PendingBootstrap {
         is_due
     }
 
-    /// Only the greetings of connected peers count, because others may be outdated.
-    pub(super) fn decide(&mut self, now: Instant, peers: &Peers) -> Decision {
+    /// Only the greetings of connected peers count, because others may be outdated. The bootstrap
+    /// `is_requested` while this node handles an operator's `init`.
+    pub(super) fn decide(&mut self, now: Instant, peers: &Peers, is_requested: bool) -> Decision {
         if self.listens_until.is_some_and(|until| until <= now) {
             self.listens_until = None;
         }
@@ -119,12 +138,12 @@ impl PendingBootstrap {
                 self.with_disks(&greeting.hello.disks, false)
             }
             Some((node, _)) => Decision::Abandon(node),
-            None => self.decide_for_new_cluster(peers),
+            None => self.decide_for_new_cluster(peers, is_requested),
         }
     }
 
     /// Checks that all initial members are connected, and agree on how the cluster starts.
-    fn decide_for_new_cluster(&self, peers: &Peers) -> Decision {
+    fn decide_for_new_cluster(&self, peers: &Peers, is_requested: bool) -> Decision {
         let mut disks = Disks::from([(self.me, self.incarnation)]);
         let mut missing = Vec::new();
         let mut corrupt = Vec::new();
@@ -167,15 +186,19 @@ impl PendingBootstrap {
             ));
         }
 
-        if missing.is_empty() && self.listens_until.is_some() {
-            return Decision::Wait("listening for the members of an existing cluster".into());
-        } else if missing.is_empty() {
-            return self.with_disks(&disks, are_all_extended);
+        if !missing.is_empty() {
+            let missing = missing.join(", ");
+            let command = if self.needs_init { " and the command `init`" } else { "" };
+            Decision::Wait(format!(
+                "waiting for {missing}: a new cluster needs all its initial members{command}"
+            ))
+        } else if self.listens_until.is_some() {
+            Decision::Wait("listening for the members of an existing cluster".into())
+        } else if self.needs_init && !is_requested {
+            Decision::Wait(NEEDS_INIT.into())
+        } else {
+            self.with_disks(&disks, are_all_extended)
         }
-        Decision::Wait(format!(
-            "waiting for {}: the cluster is bootstrapped once all initial members are running",
-            missing.join(", ")
-        ))
     }
 
     /// Returns whether `greeting` comes from a member that has bootstrapped with this node's disk,

@@ -19,6 +19,7 @@ mod groups;
 mod handles;
 mod health;
 mod isolation;
+mod join_check;
 mod leadership;
 mod messages;
 mod metrics;
@@ -41,7 +42,7 @@ mod services;
 mod slowness;
 mod survey;
 
-pub(super) use self::{coordinator::Host, groups::Groups, seats::Claim};
+pub(super) use self::{coordinator::Host, groups::Groups, join_check::Finding, seats::Claim};
 pub(crate) use self::{groups::NewReplica, replaced::Replaced};
 #[cfg(feature = "io")]
 pub(crate) use self::{

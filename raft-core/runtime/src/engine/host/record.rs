@@ -53,8 +53,8 @@ pub(super) struct HostRecord {
     pub(super) incarnations: Vec<Incarnation>,
     /// Whether this node is known to have become a learner after it has asked to join.
     pub(super) was_added: bool,
-    /// Whether this node has bootstrapped its cluster without a backup, and every later start has
-    /// also allowed a bootstrap.
+    /// Whether this node has bootstrapped its cluster by itself and without a backup, and every later
+    /// start has also allowed that.
     pub(super) may_be_accident: bool,
     /// A member of an older cluster that has shown the bootstrap to be an accident.
     pub(super) rival: Option<NodeId>,
@@ -81,6 +81,8 @@ pub(super) struct HostRecord {
     pub(super) findings: Bytes,
     /// The terms on which the cluster adopts the rules, if all its initial members have known them.
     pub(super) founding: Option<Adoption>,
+    /// The latest addresses to join that are known to have led to this node's cluster.
+    pub(super) join_addresses: Option<Vec<String>>,
 }
 
 /// The durable state of a repair that is not complete.

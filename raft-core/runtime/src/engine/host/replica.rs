@@ -336,6 +336,7 @@ impl HostedReplica {
             Command::Compare(awaited) => self.group.compare(awaited),
             Command::Catalogue(_) => CommandReply::NoCatalogue,
             Command::ImplicitOwner => CommandReply::Begun,
+            Command::Init => CommandReply::Declined("a named group needs no `init`".into()),
         }
     }
 

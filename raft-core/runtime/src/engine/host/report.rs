@@ -34,6 +34,8 @@ pub(super) struct Report<'a> {
     pub(super) repair: &'a Repair,
     pub(super) record: &'a HostRecord,
     pub(super) damaged: &'a DamagedPeers,
+    /// Whether the data may be that of another cluster than the one to join.
+    pub(super) is_held: bool,
 }
 
 impl Report<'_> {
@@ -44,7 +46,7 @@ impl Report<'_> {
         if self.record.repair.is_some() || self.groups.is_some_and(Groups::has_lost_replicas) {
             return Health::Repairing;
         }
-        if self.is_other_disk_member() {
+        if self.is_held || self.is_other_disk_member() {
             return Health::NotMember;
         }
 

@@ -414,6 +414,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         }
     }
 
+    fn discard_local_requests(&mut self) {
+        lock(&self.loopback).requests.clear();
+    }
+
     fn begin_turn(&mut self, now: Instant) {
         let mut queues = lock(&self.loopback);
         queues.is_served = true;

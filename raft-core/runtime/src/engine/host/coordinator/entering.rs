@@ -1,17 +1,65 @@
 //! When a server asks to be added to its cluster. `join.rs` has the requests.
 
-use raft_core::{Incarnation, Instant, LogIndex, Membership};
+use std::mem;
+
+use raft_core::{Incarnation, Instant, LogIndex, Membership, client::protocol::Book};
 
 use super::Host;
 use crate::engine::{
     Level,
-    host::record::RepairRecord,
-    network::{frame::Greeting, removal::Removal},
+    host::{Finding, join_check::JoinCheck, record::RepairRecord},
+    network::{Network, frame::Greeting, removal::Removal},
 };
 
 impl Host {
-    pub(in crate::engine) const fn is_joining(&self) -> bool {
-        (self.record.is_joining || self.record.is_returning) && !self.repair.is_stand_in()
+    /// Returns the check that keeps the replicas from running. A blank replica has nothing to serve.
+    pub(super) fn pending_join_check(&self) -> Option<&JoinCheck> {
+        self.join_check.as_ref().filter(|_| !self.main.is_blank())
+    }
+
+    /// Returns whether the replicas must not run, because they may belong to the wrong cluster.
+    pub(in crate::engine) fn is_held(&self) -> bool {
+        self.pending_join_check().is_some()
+    }
+
+    /// Returns the peers to search for, in addition to the seeds, until the cluster is confirmed.
+    pub(in crate::engine) fn unconfirmed_peers(&self) -> Option<&Book> {
+        self.pending_join_check().map(JoinCheck::peers)
+    }
+
+    /// Takes the turn of a held server, which only greets its peers.
+    pub(super) fn hold(&mut self, now: Instant, network: &mut Network) {
+        self.main.group.discard_local_requests();
+        if mem::take(&mut self.needs_refresh) && self.failure.is_none() {
+            self.failure = self.refresh(now, network).err();
+        }
+        self.resources.peers.dial(now, network, &self.addresses);
+
+        let is_connected = |peer| self.resources.peers.greeting(peer).is_some();
+        if self.join_check.as_ref().is_some_and(|check| check.has_no_rival(is_connected)) {
+            self.pass_join_check();
+        }
+    }
+
+    /// Handles the result of a search at `address`.
+    pub(in crate::engine) fn on_finding(&mut self, address: &str, finding: Finding) {
+        let own = self.greeter.current().cluster_id();
+        let check = self.join_check.as_mut();
+        if check.is_some_and(|check| check.is_confirmed_by(address, finding, own)) {
+            self.pass_join_check();
+        }
+    }
+
+    fn pass_join_check(&mut self) {
+        if let Some(check) = self.join_check.take() {
+            check.pass(&mut self.record);
+            self.needs_refresh = true;
+        }
+    }
+
+    pub(in crate::engine) fn is_joining(&self) -> bool {
+        let wants_to = self.record.is_joining || self.record.is_returning;
+        wants_to && !self.repair.is_stand_in() && !self.is_held()
     }
 
     /// Returns whether this joining node has been a member of a committed configuration.

@@ -71,6 +71,8 @@ impl Host {
         frame: &[u8],
     ) {
         match frame::split(frame) {
+            // The handle repeats its request.
+            (kind, _) if self.is_held() && kind != Some(kind::CONTROL) => {}
             _ if self.is_routed(frame) => {
                 if let Some(mut groups) = self.dispatch(now, network) {
                     let _ = groups.on_request(None, frame.into());
@@ -100,6 +102,10 @@ impl Host {
         connection: ConnectionId,
         frame: BytesMut,
     ) -> Result<(), Failure> {
+        if self.is_held() {
+            return Err(Failure::new(FailureKind::Ended, "this node serves no cluster yet"));
+        }
+
         let is_routed = self.is_routed(&frame);
         let is_restricted = network.access(connection) == Some(Access::Client);
 
@@ -191,8 +197,18 @@ impl Host {
     }
 
     fn on_command(&mut self, now: Instant, command: &Command) -> CommandReply {
+        let is_held = self.is_held();
         match (command, &mut self.named) {
-            (Command::Status, _) => CommandReply::status(self.report(now).status()),
+            (Command::Status, _) => {
+                let mut status = self.report(now).status();
+                if let Some(cause) = status.health.and_then(|health| self.why_outside(now, health))
+                {
+                    status.summary = format!("{}; {cause}", status.summary);
+                }
+                CommandReply::status(status)
+            }
+            (Command::Init, _) => self.on_init(now),
+            _ if is_held => CommandReply::Declined("this node serves no cluster yet".into()),
             (Command::Catalogue(command), Some(groups)) if groups.supports_catalogue() => {
                 let survey = Survey { node: self.main.node(), peers: &self.resources.peers };
                 catalogue::on_command(command, groups, &survey)
@@ -267,7 +283,7 @@ impl Host {
         from: NodeId,
         frame: ComparisonFrame,
     ) {
-        let replica = if self.repair.is_stand_in() || self.has_ended() {
+        let replica = if self.repair.is_stand_in() || self.has_ended() || self.is_held() {
             None
         } else if is_named(frame.group) {
             self.groups_mut().and_then(|groups| groups.touch_replica(frame.group))
@@ -290,7 +306,7 @@ impl Host {
     ) -> Result<(), Failure> {
         self.resources.peers.on_frame(network, from);
         // A node must not vote or acknowledge anything with corrupt or volatile data.
-        if self.repair.is_stand_in() || self.failure.is_some() {
+        if self.repair.is_stand_in() || self.failure.is_some() || self.is_held() {
             return Ok(());
         }
 

@@ -7,11 +7,13 @@
 //! | `connections`, `frames` | the events of the network |
 //! | `refresh` | following changes of the members and the peers |
 //! | `entering` | joining the cluster, also after a removal or the loss of the disk |
+//! | `readiness` | the reasons why the server is not ready |
 //! | `replacement` | exchanging the replicas during a repair |
 
 mod connections;
 mod entering;
 mod frames;
+mod readiness;
 mod refresh;
 mod replacement;
 mod start;
@@ -29,6 +31,7 @@ use super::{
     greeter::Greeter,
     groups::{Dispatch, Groups, HostState},
     isolation::Isolation,
+    join_check::JoinCheck,
     leadership::LeadershipEvents,
     metrics::Meters,
     proposals::Proposals,
@@ -81,6 +84,7 @@ pub(in crate::engine) struct Host {
     record: HostRecord,
     saved_record: HostRecord,
     bootstrap: Option<PendingBootstrap>,
+    join_check: Option<JoinCheck>,
     /// Whether this node may still enter its cluster automatically. That ends when it has run as a member
     /// or its repair has a role, so that it does not undo an operator's removal.
     may_enter: bool,
@@ -151,6 +155,7 @@ impl Host {
             repair: &self.repair,
             record: &self.record,
             damaged: &self.damaged,
+            is_held: self.is_held(),
         }
     }
 
@@ -199,6 +204,9 @@ impl Host {
         if self.has_ended() {
             return None;
         }
+        if self.is_held() {
+            return self.resources.peers.deadline();
+        }
 
         earliest([
             self.main.group.deadline(),
@@ -217,19 +225,27 @@ impl Host {
             self.replace_node(now);
             return;
         }
-        if self.may_enter {
-            self.enter_automatically(now);
+        if self.is_held() {
+            self.hold(now, network);
         }
-        if self.failure.is_none() {
-            self.failure = self.advance(now, network).err();
+        if !self.is_held() {
+            if self.may_enter {
+                self.enter_automatically(now);
+            }
+            if self.failure.is_none() {
+                self.failure = self.advance(now, network).err();
+            }
         }
 
-        let has_retired = self.phase == Phase::Retiring && self.main.group.has_retired(now);
+        let has_retired =
+            self.phase == Phase::Retiring && (self.is_held() || self.main.group.has_retired(now));
         if self.failure.is_some() || has_retired || self.repair.has_next_step() {
             self.end(now, network);
         }
 
-        self.leadership.update(self.main.node());
+        if !self.is_held() {
+            self.leadership.update(self.main.node());
+        }
         if let Some(observer) = &mut self.observer
             && !self.repair.is_stand_in()
         {
@@ -460,7 +476,8 @@ impl Host {
             return;
         }
 
-        let have_groups_retired = self.groups_mut().is_none_or(|groups| groups.retire(now));
+        let have_groups_retired =
+            self.is_held() || self.groups_mut().is_none_or(|groups| groups.retire(now));
         if have_groups_retired {
             self.phase = Phase::Retiring;
             self.main.group.retire(now);

@@ -25,14 +25,15 @@ use crate::{
             frame::{Control, Extension, Greeting, LinkLimits, Seat},
         },
     },
+    request::command::CommandReply,
     util::earliest,
 };
 
-/// The warning at a bootstrap, which looks the same whether it is the first or follows a loss of data.
+/// The warning at a bootstrap without `init`, which may also follow a loss of data.
 const NEW_CLUSTER: &str = "a new, empty cluster has been created, because no initial member has \
                            data. If this is not the cluster's first start, stop the servers and \
-                           check their data directories. docs/operate/members.md shows how to prevent \
-                           a bootstrap at later starts";
+                           check their data directories. docs/operate/members.md shows how to require \
+                           the command `init`";
 
 impl Host {
     /// Adds addresses that another server has reported.
@@ -261,7 +262,7 @@ impl Host {
         }
         let Some(pending) = &mut self.bootstrap else { return Ok(()) };
 
-        let decision = match pending.decide(now, &self.resources.peers) {
+        let decision = match pending.decide(now, &self.resources.peers, false) {
             // Joining would discard the backup.
             Decision::Abandon(node) if self.may_enter && pending.has_backup() => {
                 Decision::Wait(format!(
@@ -274,7 +275,7 @@ impl Host {
 
         match decision {
             Decision::Wait(reason) => {
-                if pending.take_report(now) {
+                if pending.wait(now, &reason) {
                     self.note(Defence::BootstrapDelayed);
                     self.log(Level::Warn, reason);
                 }
@@ -303,6 +304,38 @@ impl Host {
         Ok(())
     }
 
+    /// Handles an operator's request to create the cluster.
+    pub(super) fn on_init(&mut self, now: Instant) -> CommandReply {
+        let me = self.node().id();
+        let peers = &self.resources.peers;
+        let is_new = self.main.is_blank() && !self.is_repairing() && !self.has_ended();
+        let decision = match &mut self.bootstrap {
+            Some(pending) if is_new => Some(pending.decide(now, peers, true)),
+            _ => None,
+        };
+
+        match decision {
+            Some(Decision::Bootstrap { arguments, are_all_extended }) => {
+                let created = self.create_cluster(now, arguments, are_all_extended);
+                self.bootstrap = None;
+                self.needs_refresh = true;
+                if let Err(error) = created {
+                    return CommandReply::Declined(self.failure.insert(error).to_string());
+                }
+                self.log(Level::Info, "an operator has created the cluster".into());
+                CommandReply::Begun
+            }
+            Some(Decision::Wait(reason)) => CommandReply::NotYet(reason),
+            None if is_new && peers.connected().all(|(_, peer)| peer.cluster_id().is_none()) => {
+                CommandReply::Declined(format!(
+                    "{me} waits to enter an existing cluster; send `init` to an initial member"
+                ))
+            }
+            // The client learns the cluster's id from a greeting, and then stops asking.
+            _ => CommandReply::NotYet("this node or one of its peers already has a cluster".into()),
+        }
+    }
+
     fn create_cluster(
         &mut self,
         now: Instant,
@@ -310,6 +343,7 @@ impl Host {
         are_all_extended: bool,
     ) -> Result<()> {
         let is_restored = arguments.digest != 0;
+        let is_automatic = self.bootstrap.as_ref().is_some_and(|pending| !pending.needs_init);
         let failed = |error| Error::Halted(format!("cannot bootstrap the cluster: {error}"));
         let version = self.version_with_rules(&arguments.configuration.members());
         self.proposals.on_bootstrapped();
@@ -318,7 +352,7 @@ impl Host {
             self.record.replicates_addresses |= are_all_extended;
             self.record.founding =
                 version.map(|version| founding(version, is_restored, self.raises_restored));
-            if !is_restored {
+            if is_automatic && !is_restored {
                 self.record.may_be_accident = true;
                 self.log(Level::Warn, NEW_CLUSTER.into());
             }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use raft_core::{
-    Bootstrap, Configuration, Instant, Options,
+    Bootstrap, ClusterId, Configuration, Instant, Options,
     driver::Server,
     rsm::{DatabaseError, Format, MachineHalf},
 };
@@ -25,6 +25,7 @@ use crate::{
             disk::Disk,
             greeter::Greeter,
             groups::Groups,
+            join_check::JoinCheck,
             messages::Messages,
             metrics::Meters,
             proposals::Proposals,
@@ -45,7 +46,7 @@ use crate::{
 };
 
 const BACKUP_UNUSED: &str = "the data directory has a restored backup, which only a bootstrap uses: \
-    start this node as one of --peers, without --no-bootstrap or, for kv, with --new. To join an existing \
+    start this node as one of --peers, without --join. To join an existing \
     cluster instead, delete the directory";
 
 /// The way in which a node begins, which follows from its settings and its data directory.
@@ -54,6 +55,7 @@ struct Startup {
     saved_record: HostRecord,
     record: HostRecord,
     bootstrap: Option<PendingBootstrap>,
+    join_check: Option<JoinCheck>,
     /// The error of a restored backup whose data the other members must supply.
     corrupt_backup: Option<Arc<StoreError>>,
 }
@@ -145,7 +147,7 @@ impl Host {
         startup: Startup,
         unix_ms: u64,
     ) -> Result<Self> {
-        let Startup { saved_record, record, bootstrap, corrupt_backup } = startup;
+        let Startup { saved_record, record, bootstrap, join_check, corrupt_backup } = startup;
         let id = group_of(&greeter.current().hello.cluster);
         let damage = storage.damage().cloned();
         let log_end = group.node().last().index;
@@ -171,6 +173,7 @@ impl Host {
             record,
             saved_record,
             bootstrap,
+            join_check,
             may_enter: own.joins_automatically,
             resumes_join,
             proposals: Proposals::default(),
@@ -196,7 +199,7 @@ impl Host {
         }
 
         let has_joined = !host.main.is_blank() && !host.record.is_joining;
-        if own.start == Start::Join && !own.joins_automatically && has_joined {
+        if own.start == Start::Join && !own.joins_automatically && has_joined && !host.is_held() {
             let line =
                 "this node has data, so it uses the addresses to join only to find its peers";
             host.log(Level::Info, line.into());
@@ -255,6 +258,12 @@ impl Startup {
         let mut record = apply_settings(saved_record.clone(), own, is_new);
         record.record_types(types);
 
+        let has_no_cluster = is_blank && record.cluster == ClusterId(0);
+        let join_check = JoinCheck::new(own, &mut record, has_no_cluster);
+        if has_no_cluster {
+            saved_record.join_addresses.clone_from(&record.join_addresses);
+        }
+
         let mut files = storage.files(server.node().origin().group);
         if own.joins_automatically && record.is_joining && is_new && files.has_backup()? {
             return Err(Error::Config(BACKUP_UNUSED.into()));
@@ -269,7 +278,8 @@ impl Startup {
             record.add_incarnation(incarnation);
         }
 
-        let mut startup = Self { saved_record, record, bootstrap: None, corrupt_backup: None };
+        let mut startup =
+            Self { saved_record, record, bootstrap: None, join_check, corrupt_backup: None };
         if own.start == Start::Bootstrap && is_new && !is_repairing {
             startup.prepare_bootstrap(own, storage, server)?;
         }
@@ -305,6 +315,7 @@ impl Startup {
         };
 
         bootstrap.listens_until = Some(Instant(nanos(own.bootstrap_delay)));
+        bootstrap.needs_init = own.needs_init;
         self.bootstrap = Some(bootstrap);
         Ok(())
     }
@@ -322,7 +333,7 @@ fn apply_settings(mut record: HostRecord, own: &ServerSettings, is_new: bool) ->
         _ => own.joins_automatically && record.is_joining,
     };
     record.is_returning &= own.joins_automatically;
-    record.may_be_accident &= own.start == Start::Bootstrap;
+    record.may_be_accident &= own.start == Start::Bootstrap && !own.needs_init;
 
     if own.joins_automatically {
         // An earlier removal does not keep such a node out.
