@@ -37,8 +37,11 @@ metadata:
 spec:
   replicas: 3
   serviceName: kv-peers
-  # No server is ready alone. Updates still replace one pod at a time.
+  # No server is ready alone.
   podManagementPolicy: Parallel
+  # With that policy, a rolling update may replace a pod while another is unready, which loses the quorum.
+  # Evict the pods instead, because an eviction obeys the disruption budget.
+  updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app: kv}
   template:
@@ -72,8 +75,7 @@ spec:
             - --http=0.0.0.0:8001
             - --probes=0.0.0.0:9001
             - --data=/var/lib/kv/data
-            - --certs=/etc/kv/$(POD).pem
-            - --new
+            - --certs=/etc/kv/node.pem
             - --auto-join
             - --quota=512Mi
             - --log-format=json
@@ -84,8 +86,8 @@ spec:
             - name: NAMESPACE
               valueFrom:
                 fieldRef: {fieldPath: metadata.namespace}
-            # For `kubectl exec kv-0 -- kv status`.
-            - {name: KV_CERTS, value: "/etc/kv/$(POD).pem"}
+            # For commands such as `kubectl exec kv-0 -- kv init`.
+            - {name: KV_CERTS, value: /etc/kv/node.pem}
           ports:
             - {name: raft, containerPort: 7001}
             - {name: https, containerPort: 8001}
@@ -114,7 +116,11 @@ spec:
               drop: [ALL]
           volumeMounts:
             - {name: data, mountPath: /var/lib/kv}
-            - {name: certs, mountPath: /etc/kv, readOnly: true}
+            # The container sees only its own key.
+            - name: certs
+              mountPath: /etc/kv/node.pem
+              subPathExpr: $(POD).pem
+              readOnly: true
       volumes:
         - name: certs
           secret: {secretName: kv-certs}

@@ -82,7 +82,19 @@ impl StatefulSet {
         command.args(["certs", "certs", &id]).args(issued.exists().then_some("--renew"));
 
         assert!(command.current_dir(&self.dir).output().unwrap().status.success());
-        fs::copy(issued, self.path(&format!("certs/kv-{pod}.pem"))).unwrap();
+        fs::create_dir_all(self.path("secret")).unwrap();
+        fs::copy(issued, self.path(&format!("secret/kv-{pod}.pem"))).unwrap();
+    }
+
+    /// Copies the one file of the secret that the manifest mounts, as the kubelet does at a pod's start.
+    fn mount_secret(&self, pod: usize) {
+        let mount: BTreeMap<_, _> =
+            lines_after("- name: certs").map_while(|line| line.split_once(": ")).collect();
+        let key = mount["subPathExpr"].replace("$(POD)", &format!("kv-{pod}"));
+        let target = self.path(&mount["mountPath"].replace("/etc/kv", &format!("etc-{pod}")));
+
+        fs::create_dir_all(target.parent().unwrap()).unwrap();
+        fs::copy(self.path("secret").join(key), target).unwrap();
     }
 
     fn arguments(&self, pod: usize) -> Vec<String> {
@@ -95,12 +107,14 @@ impl StatefulSet {
             for (port, address) in &self.addresses[pod] {
                 text = text.replace(&format!("0.0.0.0:{port}"), address);
             }
-            text.replace("/var/lib/kv", &format!("volume-{pod}")).replace("/etc/kv", "certs")
+            text.replace("/var/lib/kv", &format!("volume-{pod}"))
+                .replace("/etc/kv", &format!("etc-{pod}"))
         };
         lines_after("args:").map_while(|line| line.strip_prefix("- ")).map(expand).collect()
     }
 
     fn start(&mut self, pod: usize) {
+        self.mount_secret(pod);
         let log = File::options().append(true).create(true).open(self.path(&format!("log-{pod}")));
         let mut command = Command::new(KV);
         command.args(self.arguments(pod)).current_dir(&self.dir).stderr(log.unwrap());
@@ -217,7 +231,10 @@ impl Load {
 #[test]
 fn no_step_in_the_life_of_the_stateful_set_loses_a_write_or_a_lock() {
     let mut set = StatefulSet::new();
+    start_without_a_cluster(&mut set);
+    assert_eq!(init_in_first_pod(&set).code, 0);
     set.scale_to(3);
+    assert_eq!(init_in_first_pod(&set).code, 1);
     let load = Load::start(set.connect());
     set.lock = Some(set.command(&["lock", "job", "--", "sleep", "600"]).spawn().unwrap());
     wait_for("the lock", || set.kv(&["get", "lock/job"]).code == 0);
@@ -258,6 +275,27 @@ fn no_step_in_the_life_of_the_stateful_set_loses_a_write_or_a_lock() {
     assert_each_key_is_written_once(&set, acknowledged);
     assert!(set.kv(&["quota"]).text.contains("1073741824"));
     assert_monitoring_works(&set);
+
+    for pod in 0..PODS {
+        set.stop(pod, Signal::KILL);
+        fs::remove_dir_all(set.path(&format!("volume-{pod}"))).unwrap();
+        fs::remove_file(set.path(&format!("log-{pod}"))).unwrap();
+    }
+    start_without_a_cluster(&mut set);
+}
+
+/// Starts the initial pods on empty volumes, and checks that they wait for the operator.
+fn start_without_a_cluster(set: &mut StatefulSet) {
+    (0..3).for_each(|pod| set.start(pod));
+    wait_for("the advice", || set.logs().contains("run the command `init` once"));
+    assert!((0..3).all(|pod| !set.passes(pod, "readinessProbe:")));
+}
+
+/// Runs `kv init` with only the address and the identity of pod 0.
+fn init_in_first_pod(set: &StatefulSet) -> Exit {
+    let mut command = Command::new(KV);
+    command.args(["init", "--servers", &set.addresses[0]["7001"], "--certs", "etc-0/node.pem"]);
+    result_of(&command.current_dir(&set.dir).output().unwrap())
 }
 
 /// Performs a rolling restart of three pods, which only the probes pace.
