@@ -47,7 +47,7 @@ pub trait Fs: Debug + Send + Sync {
     /// Makes all creations, renames and removals durable.
     fn sync_dir(&self) -> io::Result<()>;
 
-    /// Returns the number of bytes that can still be written.
+    /// Returns the number of bytes that can still be written, or `u64::MAX` if that is unknown.
     fn free_bytes(&self) -> io::Result<u64>;
 
     /// Returns the total size of the files, for the server's metrics. The default is `None`.

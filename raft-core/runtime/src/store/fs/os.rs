@@ -89,9 +89,13 @@ fn close_in_background(file: File) {
 
 impl OsFs {
     /// Opens the directory `dir`, creating it and its parents if necessary.
+    ///
+    /// From then on, a write beyond the process's limit on the size of a file fails with an error,
+    /// and `SIGXFSZ` does not end the process.
     pub fn new(dir: impl AsRef<Path>) -> Result<Self, StoreError> {
         let shown = dir.as_ref().display().to_string();
         let open = || {
+            system::survive_file_size_limit();
             let dir = std::path::absolute(&dir)?;
             let missing = dir.ancestors().take_while(|dir| !dir.exists()).count();
             system::private_dir(DirBuilder::new().recursive(true)).create(&dir)?;
@@ -175,7 +179,9 @@ impl Fs for OsFs {
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
-        fs4::available_space(&self.dir)
+        let sizes = fs4::statvfs(&self.dir)?;
+        // Some file systems, such as ramfs and FUSE without `statfs`, report 0 for every size.
+        Ok(if sizes.total_space() == 0 { u64::MAX } else { sizes.available_space() })
     }
 
     fn used_bytes(&self) -> Option<u64> {
@@ -250,7 +256,17 @@ mod system {
         io,
         os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt},
         path::Path,
+        sync::{Arc, Once},
     };
+
+    /// Installs a handler for `SIGXFSZ`. Unlike an ignored signal, child processes do not inherit it.
+    pub(super) fn survive_file_size_limit() {
+        static INSTALL: Once = Once::new();
+        INSTALL.call_once(|| {
+            // Without the handler, only a process that has such a limit is worse off.
+            let _ = signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::default());
+        });
+    }
 
     pub(super) fn private_dir(builder: &mut DirBuilder) -> &mut DirBuilder {
         builder.mode(0o700)
@@ -288,6 +304,8 @@ mod system {
 
     /// The flag without which Windows does not open a directory.
     const FILE_FLAG_BACKUP_SEMANTICS: u32 = 0x0200_0000;
+
+    pub(super) const fn survive_file_size_limit() {}
 
     pub(super) const fn private_dir(builder: &mut DirBuilder) -> &mut DirBuilder {
         builder

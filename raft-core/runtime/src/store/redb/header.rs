@@ -3,6 +3,8 @@
 //! The header is the only data that redb overwrites while it is in use, so its checksum must be in
 //! the same sector to survive a crash. The seal occupies padding that redb ignores when it reads
 //! and zeroes when it writes. A program that ignores the table therefore removes the seal.
+//!
+//! redb does not promise any of this, so the manifest pins its exact version.
 
 use std::{
     io::{self, ErrorKind},
