@@ -28,7 +28,6 @@ use crate::{
         Found, Gap, Keys, Keyspace, Listing, Lookup, Operation, Outcome, Page, Position, Rejection,
         Reply, Request, Response, Transaction, Usage, usage_query,
     },
-    settings::parse_time,
 };
 
 /// The size limit of a value, which leaves room in a command for the largest key.
@@ -94,7 +93,7 @@ pub(crate) fn unexpected() -> Failure {
 
 /// Parses a time to live, such as `30` (seconds), `30s` or `5m`, and returns its milliseconds.
 pub(crate) fn parse_ttl(text: &str) -> Result<u64, String> {
-    match parse_time(text).ok() {
+    match raft_runtime::parse_duration_or_seconds(text).ok() {
         Some(ttl) if (Duration::from_millis(1)..=TTL_MAX).contains(&ttl) => {
             Ok(ttl.as_millis() as u64)
         }

@@ -29,7 +29,7 @@ use crate::{
     machine::{self, Keyspace},
     quota,
     recorder::Record,
-    settings::{parse_boolean, parse_size, parse_time},
+    settings::{parse_boolean, parse_size},
     store::{self, Faults, Kind},
     tls::Identity,
 };
@@ -92,7 +92,7 @@ pub struct Serve {
     /// A fixed interval at which the leader checks that all servers have the same state [default: in
     /// proportion to the writes]
     #[arg(long, env = "KV_COMPARE_INTERVAL", value_name = "TIME",
-          value_parser = parse_time)]
+          value_parser = raft_runtime::parse_duration_or_seconds)]
     compare_interval: Option<Duration>,
     /// The log store of a new directory [default: file]
     #[arg(long, env = "KV_STORE", ignore_case = true)]

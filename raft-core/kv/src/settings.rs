@@ -1,8 +1,10 @@
 //! The values of settings, and their file, whose fields have the names of flags.
 
-use std::{env, ffi::OsString, fs::File, io::Read, path::Path, time::Duration};
+use std::{env, ffi::OsString, fs::File, io::Read, path::Path};
 
+use bytesize::{ByteSize, ParseOptions};
 use clap::{Arg, ArgMatches, Command, parser::ValueSource};
+use raft_runtime::parse_duration_or_seconds;
 use toml::{Table, Value};
 
 use crate::{commands::text, error::Trouble};
@@ -144,14 +146,10 @@ pub(crate) fn parse_boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// Parses a number of seconds, or a time with a unit.
-pub(crate) fn parse_time(text: &str) -> Result<Duration, humantime::DurationError> {
-    text.parse().map(Duration::from_secs).or_else(|_| humantime::parse_duration(text))
-}
-
 /// Parses a timeout, and rounds it up to seconds.
 pub(crate) fn parse_seconds(text: &str) -> Result<u64, &'static str> {
-    let seconds = parse_time(text).ok().map(|time| time.as_nanos().div_ceil(1_000_000_000));
+    let seconds =
+        parse_duration_or_seconds(text).ok().map(|time| time.as_nanos().div_ceil(1_000_000_000));
     match seconds {
         Some(seconds @ 1..=86_400) => Ok(seconds as u64),
         _ => Err("use a number of seconds or a time such as 10s, above zero and up to a day"),
@@ -160,27 +158,14 @@ pub(crate) fn parse_seconds(text: &str) -> Result<u64, &'static str> {
 
 /// Parses a number of bytes, such as `1000`, `500MB`, `1.5GiB` or `8Gi`.
 pub(crate) fn parse_size(text: &str) -> Result<u64, &'static str> {
-    const ADVICE: &str = "use a number above 0 with a unit, as in 500MB, 2GiB or 8Gi";
-
-    let unit_start = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(unit_start);
-    let unit: u128 = match unit.trim().to_ascii_lowercase().as_str() {
-        "" | "b" if !number.contains('.') => 1,
-        "kb" => 1_000,
-        "mb" => 1_000_000,
-        "gb" => 1_000_000_000,
-        "tb" => 1_000_000_000_000,
-        "kib" | "ki" | "k" => 1 << 10,
-        "mib" | "mi" | "m" => 1 << 20,
-        "gib" | "gi" | "g" => 1 << 30,
-        "tib" | "ti" | "t" => 1 << 40,
-        _ => return Err(ADVICE),
-    };
-
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digits: u64 = [whole, fraction].concat().parse().or(Err(ADVICE))?;
-    let scale = 10_u128.checked_pow(fraction.len() as u32).ok_or(ADVICE)?;
-    u64::try_from(u128::from(digits) * unit / scale).ok().filter(|bytes| *bytes > 0).ok_or(ADVICE)
+    // `8G` is decimal in Kubernetes and binary in systemd.
+    let size = ParseOptions::default().reject_short_units().parse(text);
+    // A fraction without a unit is a slip, and an overflow saturates.
+    let lacks_unit = text.contains('.') && !text.contains(char::is_alphabetic);
+    match size {
+        Ok(ByteSize(bytes @ 1..u64::MAX)) if !lacks_unit => Ok(bytes),
+        _ => Err("use a number above 0 with a decimal or binary unit, as in 500MB, 2GiB or 8Gi"),
+    }
 }
 
 #[cfg(test)]
@@ -217,7 +202,9 @@ mod tests {
             ["8Gi", "1.5GB", "1Ti"].map(parse_size),
             [Ok(8 << 30), Ok(1_500_000_000), Ok(1 << 40)]
         );
-        for wrong in ["", "0", "1.5", "1,5GB", "1.2.3GB", "-1", "GB", "99999999999GiB"] {
+        for wrong in
+            ["", "0", "1.5", "1,5GB", "1.2.3GB", "-1", "GB", "8G", "500m", "99999999999GiB"]
+        {
             assert!(parse_size(wrong).is_err(), "{wrong}");
         }
     }

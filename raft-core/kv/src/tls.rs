@@ -45,7 +45,7 @@ pub struct Certs {
     #[arg(long = "host", value_name = "HOST", value_delimiter = ',')]
     hosts: Vec<String>,
     /// The lifetime of new certificates, such as 90d or 2y [default: 365d]
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = raft_runtime::parse_duration)]
     valid_for: Option<Duration>,
     /// Replace the files of these nodes or, without ids, all identities in the directory
     #[arg(long)]

@@ -72,7 +72,10 @@ pub mod transport;
 mod util;
 
 #[cfg(feature = "io")]
-pub use config::{ClientConfig, Config, RecoverArgs, RestoreArgs, parse_node_id};
+pub use config::{
+    ClientConfig, Config, RecoverArgs, RestoreArgs, parse_duration, parse_duration_or_seconds,
+    parse_node_id,
+};
 #[cfg(feature = "io")]
 pub use console::{AdminCommand, Console, MemberChange};
 pub use engine::Observer;

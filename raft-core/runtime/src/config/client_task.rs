@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use super::{ClientConfig, Config, check::DEFAULT_ADDRESS, tasks::Task};
+use super::{ClientConfig, Config, check::DEFAULT_ADDRESS, parse_duration_or_seconds, tasks::Task};
 use crate::{AdminCommand, Error, Result};
 
 const HEADING: &str = "Options of commands for a running cluster";
@@ -33,7 +33,7 @@ pub(super) struct ClientFlags {
     servers: Vec<String>,
     /// The timeout of a request [default: 10s]
     #[arg(long, global = true, value_name = "TIME", help_heading = HEADING,
-          value_parser = parse_timeout)]
+          value_parser = parse_duration_or_seconds)]
     timeout: Option<Duration>,
     /// Print the status, the members or the groups as JSON
     #[arg(long, global = true, help_heading = HEADING)]
@@ -41,11 +41,6 @@ pub(super) struct ClientFlags {
     /// Address this named group
     #[arg(long, global = true, value_name = "NAME", help_heading = HEADING)]
     group: Option<String>,
-}
-
-/// Parses a number of seconds, or a time with a unit.
-fn parse_timeout(text: &str) -> Result<Duration, humantime::DurationError> {
-    text.parse().map(Duration::from_secs).or_else(|_| humantime::parse_duration(text))
 }
 
 pub(crate) struct ClientTask {

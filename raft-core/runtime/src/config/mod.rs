@@ -3,6 +3,7 @@
 mod check;
 mod client;
 mod client_task;
+mod duration;
 mod flags;
 mod group_tasks;
 mod node_id;
@@ -12,6 +13,7 @@ use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
 pub use client::ClientConfig;
 pub(crate) use client_task::{ClientCommand, ClientTask, exit};
+pub use duration::{parse_duration, parse_duration_or_seconds};
 pub use node_id::parse_node_id;
 use raft_core::{NodeId, Options};
 pub use tasks::{RecoverArgs, RestoreArgs};
