@@ -57,12 +57,14 @@ pub fn verify(file: &Path) -> Result<ExitCode, Trouble> {
 
 /// Prepares the empty directory `data`, so that its server bootstraps a cluster from a backup.
 pub fn restore(file: &Path, data: &Path) -> Result<ExitCode, Trouble> {
-    restore_with_gap(file, data, store::DEFAULT_GAP)
+    restore_with_gap(file, data, 0)
 }
 
-/// Does the same as [`restore`], and advances the log index by `gap`.
+/// Does the same as [`restore`], and advances the log index by at least `gap`.
 pub fn restore_with_gap(file: &Path, data: &Path, gap: u64) -> Result<ExitCode, Trouble> {
-    let restored = Maintenance::new().gap(gap).restore(file, data)?;
+    let maintenance = Maintenance::new().gap(gap);
+    maintenance.verify_with(file, Keyspace::default())?;
+    let restored = maintenance.restore(file, data)?;
     print_change(format!("{restored}, then start them and run `kv init`"))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -8,7 +8,7 @@ use std::{
 use raft_core::rsm::Format;
 
 use super::Config;
-use crate::{Backup, Error, Maintenance, Result, store::DEFAULT_GAP};
+use crate::{Backup, Error, Maintenance, Result};
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Task {
@@ -44,8 +44,8 @@ pub(crate) enum Task {
 pub struct RestoreArgs {
     /// The backup
     pub file: PathBuf,
-    /// How far to advance the log index, so that fencing tokens keep increasing
-    #[arg(long, default_value_t = DEFAULT_GAP)]
+    /// Advance fencing tokens at least this far; they follow the clock, so only a wrong clock needs this
+    #[arg(long, default_value_t = 0)]
     pub gap: u64,
 }
 
@@ -56,8 +56,8 @@ pub struct RecoverArgs {
     /// The data directories of the survivors
     #[arg(required = true)]
     pub directories: Vec<PathBuf>,
-    /// How far to advance the log index, so that fencing tokens keep increasing
-    #[arg(long, default_value_t = DEFAULT_GAP)]
+    /// Advance fencing tokens at least this far; they follow the clock, so only a wrong clock needs this
+    #[arg(long, default_value_t = 0)]
     pub gap: u64,
     /// Print what would be kept and lost, and change nothing
     #[arg(long)]

@@ -59,12 +59,7 @@ pub struct Maintenance {
 
 impl Default for Maintenance {
     fn default() -> Self {
-        Self {
-            cluster: Settings::default().cluster,
-            gap: store::DEFAULT_GAP,
-            group: None,
-            store: None,
-        }
+        Self { cluster: Settings::default().cluster, gap: 0, group: None, store: None }
     }
 }
 
@@ -80,11 +75,10 @@ impl Maintenance {
         self
     }
 
-    /// Sets how far a restore or recovery advances the log index and the term. The default is
-    /// [`DEFAULT_GAP`](store::DEFAULT_GAP).
+    /// Makes a restore or recovery advance the log index and the term by at least `gap`.
     ///
-    /// Fencing tokens are log indexes or terms. They keep increasing if the gap exceeds the number
-    /// of entries that the old cluster has written beyond the data that is kept.
+    /// Both continue at the microseconds since 1970, so that fencing tokens keep increasing. Only a
+    /// host whose clock is behind needs a gap.
     pub const fn gap(mut self, gap: u64) -> Self {
         self.gap = gap;
         self
@@ -130,15 +124,12 @@ impl Maintenance {
         let path = backup.as_ref();
         let backup = self.verify(path)?;
 
-        // An import would overwrite the database of a state machine on disk.
-        if !F::IS_ON_DISK {
-            with_large_stack(|| BackupData::open(path)?.try_load(machine))??;
-        }
+        Box::new(machine).try_load(BackupData::open(path)?)?;
         Ok(backup)
     }
 
     /// Prepares the empty directory `dir`, so that its server bootstraps a cluster from `backup`.
-    /// Do this for every initial member, with the same backup and gap. The backup may be that of
+    /// Do this for every initial member, with the same backup. The backup may be that of
     /// all groups of a [`Runtime`](crate::Runtime).
     ///
     /// # Errors

@@ -10,15 +10,15 @@
 //! A named group differs only in that record: it has its own, instead of the host record.
 
 use raft_core::{
-    ClusterId, Configuration, HardState, Incarnation, NodeId, RecoveryPlan, SnapshotMeta, StageId,
-    driver::SnapshotFile, rsm::Format,
+    ClusterId, Configuration, HardState, Incarnation, LogPosition, NodeId, RecoveryPlan,
+    SnapshotMeta, StageId, driver::SnapshotFile, rsm::Format,
 };
 
 use super::{Recovery, Survivor, capture, machine::AnyMachine};
 use crate::{
     DatabaseError, Error, Result,
     engine::{GroupRecord, Replaced, name_of_group},
-    store::{Stopped, StoreError, after_gap},
+    store::{Stopped, StoreError, after_gap, follow_clock},
 };
 
 pub(super) struct Plan<'n, 'a> {
@@ -32,6 +32,7 @@ pub(super) struct Plan<'n, 'a> {
 /// The new cluster.
 struct Target {
     members: Configuration,
+    start: LogPosition,
     replaced: Replaced,
 }
 
@@ -48,22 +49,23 @@ impl<'n, 'a> Plan<'n, 'a> {
     /// Plans a recovery, unless `nodes` are a majority of the voters.
     pub(super) fn if_needed(mut nodes: Vec<&'n mut Stopped<'a>>, gap: u64) -> Result<Option<Self>> {
         let chosen = match find_begun(&nodes) {
-            Some((at, replaced)) if replaced.gap != gap => {
+            Some((at, replaced)) if replaced.gap < gap => {
                 return Err(Error::Config(format!(
-                    "{} was already recovered with a gap of {1}; repeat the command with --gap {1}",
+                    "{} was already recovered with a gap of {}; repeat the command without --gap",
                     nodes[at].path(),
                     replaced.gap
                 )));
             }
             Some((at, replaced)) => {
-                Some((at, Target { members: nodes[at].disk.configuration.clone(), replaced }))
+                let disk = &nodes[at].disk;
+                let members = disk.configuration.clone();
+                Some((at, Target { members, start: disk.last, replaced }))
             }
             None => choose(&nodes, gap)?,
         };
         let Some((first, target)) = chosen else { return Ok(None) };
 
         nodes[..=first].rotate_right(1);
-        after_gap(target.replaced.kept, gap)?;
         // A dry run must not name a survivor whose snapshot is corrupt.
         nodes[0].snapshot()?;
 
@@ -72,7 +74,7 @@ impl<'n, 'a> Plan<'n, 'a> {
     }
 
     pub(super) fn report(&self) -> Recovery {
-        let Target { members, replaced } = &self.target;
+        let Target { members, replaced, .. } = &self.target;
         let survivor = |node: &&mut Stopped<'_>| Survivor {
             dir: node.path(),
             id: node.disk.node,
@@ -124,7 +126,7 @@ impl<'n, 'a> Plan<'n, 'a> {
     pub(super) fn convert_source<F: Format>(&mut self, machine: F) -> Result<()> {
         let target = &self.target;
         let source = &mut *self.nodes[0];
-        let start = after_gap(target.replaced.kept, target.replaced.gap)?;
+        let start = target.start;
 
         let file = target.file_of(source);
         let staged = capture(source, machine, start.index, |node, last, image| {
@@ -170,7 +172,7 @@ impl Target {
         cluster: ClusterId,
         meta: SnapshotMeta,
     ) -> Result<()> {
-        let Self { members, replaced } = self;
+        let Self { members, replaced, .. } = self;
         let group = node.disk.group;
         let former = node.disk.incarnation;
         if let Some(record) = group_record(node)? {
@@ -217,7 +219,7 @@ fn find_begun(nodes: &[&mut Stopped<'_>]) -> Option<(usize, Replaced)> {
         let is_given = |id: &NodeId| nodes.iter().any(|other| other.disk.node == *id);
         let clusters = [node.disk.cluster, replaced.cluster];
         let is_unused =
-            after_gap(replaced.kept, replaced.gap).is_ok_and(|start| start == node.disk.last);
+            replaced.kept.index.0.saturating_add(replaced.gap) == node.disk.last.index.0;
         let is_same_call = nodes.iter().all(|other| clusters.contains(&other.disk.cluster))
             && node.disk.configuration.voters().iter().all(is_given);
         (is_unused && is_same_call).then_some((at, replaced))
@@ -260,7 +262,15 @@ fn choose(nodes: &[&mut Stopped<'_>], gap: u64) -> Result<Option<(usize, Target)
     let mut lost = old.members();
     lost.retain(|id| !members.is_member(*id));
 
+    let start = follow_clock(after_gap(plan.last, gap)?, unix_ms());
+    let gap = start.index.0 - plan.last.index.0;
+
     let cluster = disks[best].cluster;
     let replaced = Replaced { cluster, source: plan.keep, kept: plan.last, lost, gap };
-    Ok(Some((best, Target { members, replaced })))
+    Ok(Some((best, Target { members, start, replaced })))
+}
+
+#[expect(clippy::disallowed_types, reason = "a recovery is never simulated")]
+fn unix_ms() -> u64 {
+    std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
 }

@@ -14,7 +14,7 @@ const DRY_RUN: &str = "Nothing was changed, because this is a dry run.";
 pub struct Restored {
     /// The backup that was restored.
     pub backup: Backup,
-    /// The amount by which the log index and the term are advanced.
+    /// The least amount by which the log index and the term are advanced.
     pub gap: u64,
 }
 
@@ -34,7 +34,7 @@ pub struct Recovery {
     pub members: Vec<NodeId>,
     /// The members of the old cluster that are not in the new one.
     pub lost: Vec<NodeId>,
-    /// The amount by which the log index and the term are advanced.
+    /// The amount by which the log index is advanced.
     pub gap: u64,
     /// Whether the recovery was carried out, and not only planned.
     pub is_done: bool,
@@ -76,15 +76,10 @@ pub struct Survivor {
 
 impl fmt::Display for Restored {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let index = self.backup.index;
-        let gap = self.gap;
         write!(
             f,
-            "restored the data up to entry {index}; after a gap of {gap}, the log continues above \
-             index {}. If the cluster was restored or recovered after this backup was taken, lock \
-             tokens repeat unless you raise the gap. Restore the same backup with the same gap for \
-             each initial member",
-            index.0.saturating_add(gap)
+            "restored the data up to entry {}. Restore the same backup for each initial member",
+            self.backup.index
         )
     }
 }
@@ -120,7 +115,7 @@ impl fmt::Display for Recovery {
              can have stored such writes.\n\
              Writes up to that entry take effect even if they were never acknowledged. All client \
              sessions end.\n\
-             After a gap of {gap}, the log continues above index {}.",
+             The log continues above index {}.",
             kept.0.saturating_add(*gap)
         )?;
 

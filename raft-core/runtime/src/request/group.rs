@@ -68,14 +68,11 @@ impl GroupConfig {
     /// initial members the same backup. A group that exists ignores it.
     #[cfg(feature = "io")]
     pub fn restore(self, backup: impl Into<std::path::PathBuf>) -> Self {
-        self.restore_with_gap(backup, crate::store::DEFAULT_GAP)
+        self.restore_with_gap(backup, 0)
     }
 
-    /// Like [`GroupConfig::restore`], but the log continues `gap` indexes and terms after the backup.
-    ///
-    /// Raise the gap above [`DEFAULT_GAP`](crate::store::DEFAULT_GAP) if the backup is older than the
-    /// group's last restore or recovery, so that fencing tokens keep increasing. Give all initial members
-    /// the same gap.
+    /// Like [`GroupConfig::restore`], but the log continues at least `gap` indexes and terms after the
+    /// backup. Only hosts whose clocks are behind need that. Give all initial members the same gap.
     #[cfg(feature = "io")]
     pub fn restore_with_gap(mut self, backup: impl Into<std::path::PathBuf>, gap: u64) -> Self {
         self.backup = Some(BackupSource::of_file(backup.into(), gap));

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, io::Read, sync::Arc};
 
-use raft_core::{GroupId, SnapshotMeta, chunk::SnapshotDigest, driver::NoBackup};
+use raft_core::{GroupId, chunk::SnapshotDigest, driver::NoBackup};
 
 use super::{
     Fs, Storage, StoreError,
@@ -23,11 +23,6 @@ pub(super) const ARCHIVE_FILE: &str = "founding.groups";
 pub(crate) fn archive_label(name: &str) -> Vec<u8> {
     let checksum = crc32fast::hash(name.as_bytes());
     [&[name.len() as u8], name.as_bytes(), &checksum.to_le_bytes()].concat()
-}
-
-/// Returns a number that tells backups apart, and the same backup with different gaps.
-pub(crate) fn backup_id(meta: &SnapshotMeta) -> u64 {
-    SnapshotDigest::of(&meta.encode())
 }
 
 /// Reads the first bytes of the file `file`, and returns whether they are those of an archive.
@@ -92,12 +87,10 @@ impl Archive {
         let mut groups = BTreeMap::new();
         while let Some(name) = read_label(&mut reader, &path)? {
             let offset = reader.offset();
-            let meta = Backup::embedded(&mut reader, &path)?.meta;
-            reader.skip(meta.size_bytes);
-            groups.insert(
-                group_id(&name),
-                ArchivedGroup { name, backup_id: backup_id(&meta), offset },
-            );
+            let backup = Backup::embedded(&mut reader, &path)?;
+            let (backup_id, size_bytes) = (backup.id(), backup.meta.size_bytes);
+            reader.skip(size_bytes);
+            groups.insert(group_id(&name), ArchivedGroup { name, backup_id, offset });
         }
         Ok(Some(Self { fs: Arc::clone(&dir.0), groups: Arc::new(groups) }))
     }

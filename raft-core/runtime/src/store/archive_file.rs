@@ -7,7 +7,7 @@ use raft_core::{GroupId, SnapshotMeta};
 use super::{
     BACKUP_MAGIC, OsFs, StoreError, after_gap,
     archive::{ARCHIVE_END, ARCHIVE_MAGIC, Archive, archive_label, read_label, read_magic},
-    backup::{Backup, RESTORED_FILE, RESTORING_FILE, lock_empty, open_file},
+    backup::{Backup, RESTORED_FILE, RESTORED_MAGIC, RESTORING_FILE, lock_empty, open_file},
     dir::Dir,
 };
 
@@ -78,7 +78,7 @@ pub(crate) fn restore_archive(
     for_each_group(path, |name, mut backup| {
         let mut start = backup.meta.clone();
         start.position = after_gap(start.position, gap)?;
-        append(&[archive_label(name), start.backup_head(BACKUP_MAGIC)].concat())?;
+        append(&[archive_label(name), start.backup_head(RESTORED_MAGIC)].concat())?;
         backup.try_for_each(|piece| append(&piece?))
     })?;
     append(ARCHIVE_END)?;

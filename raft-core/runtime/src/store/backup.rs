@@ -14,8 +14,10 @@ use super::{
 
 /// The first bytes of a backup.
 pub const BACKUP_MAGIC: &[u8] = b"kv-backup 1\n";
-/// The amount by which a restore or recovery advances the log index and the term by default. A
-/// cluster that appends 100,000 entries per second needs 115 days to use it up.
+/// The first bytes of a restored backup whose position is still to [follow the clock](follow_clock).
+pub(super) const RESTORED_MAGIC: &[u8] = b"kv-backup 2\n";
+/// The amount by which a restore or recovery advances the log index and the term if the clock is
+/// behind them. A cluster that appends 100,000 entries per second needs 115 days to use it up.
 pub const DEFAULT_GAP: u64 = 1_000_000_000_000;
 /// The highest index and term at which a cluster may start. It leaves half of their range.
 const START_MAX: u64 = 1 << 61;
@@ -24,7 +26,7 @@ const START_MAX: u64 = 1 << 61;
 pub(super) const RESTORED_FILE: &str = "founding";
 pub(super) const RESTORING_FILE: &str = "founding.new";
 
-/// Returns the position at which a new cluster starts if it keeps the log up to `kept`.
+/// Returns the earliest position at which a new cluster starts if it keeps the log up to `kept`.
 pub(crate) fn after_gap(kept: LogPosition, gap: u64) -> Result<LogPosition, StoreError> {
     let gap_max = START_MAX.saturating_sub(kept.index.0.max(kept.term.0));
     if gap > gap_max {
@@ -33,6 +35,17 @@ pub(crate) fn after_gap(kept: LogPosition, gap: u64) -> Result<LogPosition, Stor
         )));
     }
     Ok(LogPosition::new(Term(kept.term.0 + gap), LogIndex(kept.index.0 + gap)))
+}
+
+/// Returns the position at which a cluster with old data starts: the microseconds since 1970.
+///
+/// No log grows as fast as that number, so the position is above those of all earlier clusters, even
+/// of those that have left no trace in the data. It stays exact in a 64-bit float until 2255.
+pub(crate) fn follow_clock(earliest: LogPosition, unix_ms: u64) -> LogPosition {
+    let now = unix_ms.saturating_mul(1_000).min(START_MAX);
+    // A clock that is behind the data, or was never set, says nothing about earlier clusters.
+    let advance = |old: u64| if now > old.max(DEFAULT_GAP) { now } else { old + DEFAULT_GAP };
+    LogPosition::new(Term(advance(earliest.term.0)), LogIndex(advance(earliest.index.0)))
 }
 
 #[cfg(feature = "io")]
@@ -49,14 +62,13 @@ pub(crate) fn verify(backup: &std::path::Path) -> Result<SnapshotMeta, StoreErro
 }
 
 /// Prepares the empty directory `dir`, so that its server bootstraps a cluster with the data of the
-/// file `backup`, after the [`DEFAULT_GAP`]. Do this for every initial member. Returns the backup's
-/// metadata. To choose the gap, use [`Maintenance`](crate::Maintenance).
+/// file `backup`. Do this for every initial member. Returns the backup's metadata.
 #[cfg(feature = "io")]
 pub fn restore(
     backup: impl AsRef<std::path::Path>,
     dir: impl AsRef<std::path::Path>,
 ) -> Result<SnapshotMeta, StoreError> {
-    restore_file(backup.as_ref(), dir.as_ref(), DEFAULT_GAP)
+    restore_file(backup.as_ref(), dir.as_ref(), 0)
 }
 
 #[cfg(feature = "io")]
@@ -68,15 +80,27 @@ pub(crate) fn restore_file(
     // Check the arguments first, so that bad ones leave no directory behind.
     after_gap(verify(backup)?.position, gap)?;
     let name = backup.display().to_string();
-    restore_into(open_file(backup)?, &name, Arc::new(super::OsFs::new(dir)?), gap)
+    let fs = Arc::new(super::OsFs::new(dir)?);
+    write_restored(open_file(backup)?, &name, fs, gap, RESTORED_MAGIC)
 }
 
-/// Does the same as `restore` for any reader, directory and gap. Errors call the backup `name`.
+/// Does the same as `restore` for any reader and directory, but the log continues exactly `gap` after
+/// the backup, whatever the clock shows. Errors call the backup `name`.
 pub fn restore_into(
     backup: impl Read,
     name: &str,
     fs: Arc<dyn Fs>,
     gap: u64,
+) -> Result<SnapshotMeta, StoreError> {
+    write_restored(backup, name, fs, gap, BACKUP_MAGIC)
+}
+
+fn write_restored(
+    backup: impl Read,
+    name: &str,
+    fs: Arc<dyn Fs>,
+    gap: u64,
+    magic: &[u8],
 ) -> Result<SnapshotMeta, StoreError> {
     let dir = Dir(fs);
     let _lock = lock_empty(&dir)?;
@@ -86,7 +110,7 @@ pub fn restore_into(
     let mut start = meta.clone();
     start.position = after_gap(meta.position, gap)?;
 
-    dir.write(RESTORING_FILE, [Ok(start.backup_head(BACKUP_MAGIC))].into_iter().chain(backup))?;
+    dir.write(RESTORING_FILE, [Ok(start.backup_head(magic))].into_iter().chain(backup))?;
     dir.rename(RESTORING_FILE, RESTORED_FILE)?;
     Ok(meta)
 }
@@ -103,6 +127,8 @@ pub(super) fn lock_empty(dir: &Dir) -> Result<FsLock, StoreError> {
 /// An iterator over the data of a backup, which ends with an error if the data is corrupt.
 pub(super) struct Backup<R> {
     pub(super) meta: SnapshotMeta,
+    /// Whether the position in `meta` is only the earliest one for [`follow_clock`].
+    pub(super) follows_clock: bool,
     reader: R,
     pub(super) name: String,
     digest: SnapshotDigest,
@@ -129,8 +155,9 @@ impl<R: Read> Backup<R> {
             return Err(StoreError::Backup { file: name.into(), cause });
         }
 
-        let len =
-            head.strip_prefix(BACKUP_MAGIC).ok_or_else(|| invalid(name, NoBackup::Unknown))?;
+        let follows_clock = head.starts_with(RESTORED_MAGIC);
+        let magic = if follows_clock { RESTORED_MAGIC } else { BACKUP_MAGIC };
+        let len = head.strip_prefix(magic).ok_or_else(|| invalid(name, NoBackup::Unknown))?;
         let len = len.first_chunk().map_or(0, |len| u32::from_le_bytes(*len));
         let meta = read_up_to(&mut reader, name, u64::from(len).min(4 * PIECE_BYTES))?;
         let meta =
@@ -138,6 +165,7 @@ impl<R: Read> Backup<R> {
 
         Ok(Self {
             meta,
+            follows_clock,
             reader,
             name: name.into(),
             digest: SnapshotDigest::new(),
@@ -148,6 +176,16 @@ impl<R: Read> Backup<R> {
     /// Opens a backup within an archive, and reads no further than its end.
     pub(super) fn embedded(reader: R, name: &str) -> Result<Self, StoreError> {
         Ok(Self { is_embedded: true, ..Self::open(reader, name)? })
+    }
+
+    /// Returns a number that tells backups apart, and the same backup with different starts.
+    pub(super) fn id(&self) -> u64 {
+        SnapshotDigest::of(&self.meta.encode()) ^ u64::from(self.follows_clock)
+    }
+
+    /// Returns the position from which the start follows the clock, unless the start is fixed.
+    pub(super) fn earliest(&self) -> Option<LogPosition> {
+        self.follows_clock.then_some(self.meta.position)
     }
 
     fn next_piece(&mut self) -> Result<Option<Vec<u8>>, StoreError> {
@@ -187,4 +225,24 @@ pub(super) fn no_cluster(dir: &Dir) -> StoreError {
 pub(super) fn restored(dir: &Dir) -> Result<Option<Backup<Reader>>, StoreError> {
     let reader = dir.find(RESTORED_FILE)?.map(File::into_reader).transpose()?;
     reader.map(|reader| Backup::open(reader, &dir.path(RESTORED_FILE))).transpose()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_start_follows_the_clock_unless_that_is_behind() {
+        const NOW_MS: u64 = 1_800_000_000_000;
+        let start = |old, unix_ms| {
+            let start = follow_clock(LogPosition::new(Term(old), LogIndex(old)), unix_ms);
+            assert_eq!(start.term.0, start.index.0);
+            start.index.0
+        };
+
+        assert_eq!(start(5, NOW_MS), NOW_MS * 1_000);
+        assert_eq!(start(NOW_MS * 1_000 + 5, NOW_MS + 1), NOW_MS * 1_000 + 1_000);
+        assert_eq!(start(NOW_MS * 1_000, NOW_MS - 1), NOW_MS * 1_000 + DEFAULT_GAP);
+        assert_eq!(start(5, 60_000), 5 + DEFAULT_GAP, "this clock was never set");
+    }
 }

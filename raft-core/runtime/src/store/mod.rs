@@ -46,6 +46,7 @@ pub(crate) use self::redb::Backend;
 #[cfg(feature = "redb")]
 pub use self::redb::Redb;
 pub(crate) use archive::{ARCHIVE_END, ARCHIVE_MAGIC, Archive, archive_label};
+pub(crate) use backup::follow_clock;
 #[cfg(feature = "io")]
 pub use backup::restore;
 pub use backup::{BACKUP_MAGIC, DEFAULT_GAP, restore_into};

@@ -2,11 +2,11 @@
 
 use std::{fmt, io::Read, sync::Arc};
 
-use raft_core::{Bootstrap, Configuration, GroupId, driver::SnapshotFile};
+use raft_core::{Bootstrap, Configuration, GroupId, LogPosition, driver::SnapshotFile};
 
 use super::{
     GroupDirectory, StoreError,
-    archive::{Archive, backup_id},
+    archive::Archive,
     backup::{Backup, after_gap},
 };
 
@@ -45,38 +45,47 @@ pub(crate) struct Seed {
     /// Whether the backup is a part of a restored archive.
     pub(crate) is_archived: bool,
     pub(crate) file: SnapshotFile,
+    /// The position from which the start follows the clock, unless the start is fixed.
+    pub(crate) earliest: Option<LogPosition>,
     /// The arguments for a bootstrap, without its members.
     pub(crate) bootstrap: Bootstrap,
 }
 
 impl GroupDirectory {
-    /// Verifies the backup of the group `id`, if it has one, and copies its data to `file`.
+    /// Verifies the backup of the group `id`, if it has one, and copies its data to `file`. The copy is
+    /// for a group that begins at `start`, if that is known.
     pub(crate) fn stage_seed(
         &self,
         id: GroupId,
         file: SnapshotFile,
         archive: Option<&Archive>,
         source: Option<&BackupSource>,
+        start: Option<LogPosition>,
     ) -> Result<Option<Seed>, StoreError> {
         if let Some(backup) = archive.map(|archive| archive.open(id)).transpose()?.flatten() {
-            return Ok(Some(Seed { is_archived: true, ..self.stage(id, file, backup)? }));
+            return Ok(Some(Seed { is_archived: true, ..self.stage(id, file, backup, start)? }));
         }
 
         let Some(source) = source else { return Ok(None) };
         let mut backup = Backup::open((source.open)()?, &source.name)?;
         backup.meta.position = after_gap(backup.meta.position, source.gap)?;
-        self.stage(id, file, backup).map(Some)
+        backup.follows_clock = true;
+        self.stage(id, file, backup, start).map(Some)
     }
 
     fn stage(
         &self,
         id: GroupId,
         file: SnapshotFile,
-        backup: Backup<impl Read>,
+        mut backup: Backup<impl Read>,
+        start: Option<LogPosition>,
     ) -> Result<Seed, StoreError> {
-        let backup_id = backup_id(&backup.meta);
+        let backup_id = backup.id();
+        let earliest = backup.earliest();
+        backup.meta.position = start.unwrap_or(backup.meta.position);
+
         let meta = self.files(id).stage(file, backup)?;
         let bootstrap = Bootstrap::new(Configuration::default()).with_data(file.0, &meta);
-        Ok(Seed { backup_id, is_archived: false, file, bootstrap })
+        Ok(Seed { backup_id, is_archived: false, file, earliest, bootstrap })
     }
 }

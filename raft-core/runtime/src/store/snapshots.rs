@@ -7,7 +7,7 @@ use std::io::{ErrorKind, Read};
 
 use bytes::Bytes;
 use raft_core::{
-    SnapshotMeta,
+    LogPosition, SnapshotMeta,
     driver::{FileWork, NOTE_FILE, NoBackup, SnapshotFile},
     rsm::{Format, ImageError, MachineHalf, Renumbering},
 };
@@ -165,6 +165,23 @@ impl Snapshots {
     /// after the gap, and returns the metadata of that copy.
     pub fn stage_backup(&mut self, file: SnapshotFile) -> Result<Option<SnapshotMeta>, StoreError> {
         backup::restored(&self.dir)?.map(|backup| self.stage(file, backup)).transpose()
+    }
+
+    /// Returns the position from which the start of a restored cluster follows the clock, if it does.
+    pub(crate) fn earliest_start(&self) -> Result<Option<LogPosition>, StoreError> {
+        Ok(backup::restored(&self.dir)?.and_then(|backup| backup.earliest()))
+    }
+
+    /// Repeats [`Snapshots::stage_backup`] for a cluster that starts at `start`.
+    pub(crate) fn restage_backup(
+        &mut self,
+        file: SnapshotFile,
+        start: LogPosition,
+    ) -> Result<SnapshotMeta, StoreError> {
+        let missing = || self.dir.corrupt(RESTORED_FILE, "the file is missing");
+        let mut backup = backup::restored(&self.dir)?.ok_or_else(missing)?;
+        backup.meta.position = start;
+        self.stage(file, backup)
     }
 
     /// Verifies `backup`, whose metadata has the position after the gap, copies its data to `file`,

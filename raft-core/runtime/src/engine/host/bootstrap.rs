@@ -11,10 +11,11 @@
 use std::collections::BTreeMap;
 
 use raft_core::{
-    Bootstrap, Configuration, Incarnation, Instant, LogIndex, LogPosition, NodeId, Settings, Term,
+    Bootstrap, Configuration, Incarnation, Instant, LogIndex, LogPosition, NodeId, Settings,
+    SnapshotMeta, StageId, Term, driver::SnapshotFile,
 };
 
-use super::peers::Peers;
+use super::{peers::Peers, restored::start_position};
 use crate::engine::network::frame::{Greeting, Proposal};
 
 /// The shortest interval between log lines about a bootstrap that cannot happen yet.
@@ -41,6 +42,10 @@ pub(super) struct PendingBootstrap {
     pub(super) needs_init: bool,
     /// The latest reason to wait.
     obstacle: String,
+    /// The position from which the start follows the clock, if the cluster is restored.
+    earliest: Option<LogPosition>,
+    /// Whether the work for [`Decision::Restage`] is in flight.
+    is_restaging: bool,
 }
 
 pub(super) enum Decision {
@@ -52,6 +57,8 @@ pub(super) enum Decision {
     /// The given peer is in a cluster that has moved past its initial configuration, or was
     /// bootstrapped with other members or disks.
     Abandon(NodeId),
+    /// The restored backup must first be copied to this file again, for a start at this position.
+    Restage(SnapshotFile, LogPosition),
     /// The bootstrap cannot happen yet, for the given reason.
     Wait(String),
 }
@@ -76,6 +83,8 @@ impl PendingBootstrap {
             listens_until: None,
             needs_init: false,
             obstacle: String::new(),
+            earliest: None,
+            is_restaging: false,
         }
     }
 
@@ -96,6 +105,34 @@ impl PendingBootstrap {
     /// Requires all initial members to have restored the archive `archive_id`, in place of a digest.
     pub(super) const fn require_archive(&mut self, archive_id: u64) {
         self.proposal.data.1 = archive_id;
+    }
+
+    /// Makes the start of the restored cluster follow the clock from the position `earliest`.
+    pub(super) const fn follow_clock(&mut self, earliest: LogPosition) {
+        self.earliest = Some(earliest);
+        // A member whose start is fixed would create another cluster from the same data.
+        self.proposal.data.1 ^= 1;
+    }
+
+    pub(super) const fn is_restaging(&self) -> bool {
+        self.is_restaging
+    }
+
+    pub(super) const fn begin_restaging(&mut self) {
+        self.is_restaging = true;
+    }
+
+    pub(super) fn on_restaged(&mut self, stage: StageId, meta: &SnapshotMeta) {
+        self.arguments = self.arguments.clone().with_data(stage, meta);
+        self.is_restaging = false;
+    }
+
+    /// Returns the position at which the cluster of these `disks` starts.
+    fn start(&self, disks: &Disks) -> LogPosition {
+        match self.earliest {
+            Some(earliest) => start_position(earliest, disks.values().copied()),
+            None => self.arguments.position,
+        }
     }
 
     pub(super) const fn has_backup(&self) -> bool {
@@ -130,6 +167,10 @@ impl PendingBootstrap {
             let reason =
                 "waiting for the data of the other members, because this node's backup is corrupt";
             return Decision::Wait(reason.into());
+        }
+
+        if self.is_restaging {
+            return Decision::Wait("copying the restored backup".into());
         }
 
         let existing = peers.connected().find(|(_, greeting)| greeting.hello.term > Term::ZERO);
@@ -195,7 +236,7 @@ impl PendingBootstrap {
         } else if self.listens_until.is_some() {
             Decision::Wait("listening for the members of an existing cluster".into())
         } else if self.needs_init && !is_requested {
-            Decision::Wait(NEEDS_INIT.into())
+            self.restage(&disks).unwrap_or_else(|| Decision::Wait(NEEDS_INIT.into()))
         } else {
             self.with_disks(&disks, are_all_extended)
         }
@@ -204,9 +245,13 @@ impl PendingBootstrap {
     /// Returns whether `greeting` comes from a member that has bootstrapped with this node's disk,
     /// and still has that configuration. This node has merely been slower.
     fn is_initial_configuration(&self, greeting: &Greeting) -> bool {
-        let start = self.arguments.position;
         let hello = &greeting.hello;
+        let start = self.start(&hello.disks);
         let is_unchanged = match &greeting.extension {
+            // A replaced disk makes `start` later than the configuration that has added it.
+            Some(extension) if self.earliest.is_some() => {
+                extension.configuration_index == start.index
+            }
             Some(extension) => extension.configuration_index <= start.index,
             None => hello.term == start.term,
         };
@@ -228,7 +273,7 @@ impl PendingBootstrap {
         } else if theirs.data != self.proposal.data && !can_supply {
             Some(format!(
                 "starts from other data: it starts {}, and this node {}; restore the same backup \
-                 with the same gap on all initial members, or on none. To start over on a member, \
+                 in the same way on all initial members, or on none. To start over on a member, \
                  stop it and delete its directory",
                 start(theirs),
                 start(&self.proposal)
@@ -240,7 +285,18 @@ impl PendingBootstrap {
         }
     }
 
+    /// Returns [`Decision::Restage`] if the staged backup does not fit the cluster of these `disks`.
+    fn restage(&self, disks: &Disks) -> Option<Decision> {
+        let start = self.start(disks);
+        let stage = self.arguments.stage.filter(|_| start != self.arguments.position)?;
+        Some(Decision::Restage(SnapshotFile(stage), start))
+    }
+
     fn with_disks(&self, disks: &Disks, are_all_extended: bool) -> Decision {
+        if let Some(restage) = self.restage(disks) {
+            return restage;
+        }
+
         match Configuration::with_lives(disks.clone()) {
             Ok(configuration) => {
                 let arguments = Bootstrap { configuration, ..self.arguments.clone() };

@@ -6,7 +6,7 @@ use std::{
 };
 
 use raft_core::{
-    GroupId, Instant,
+    GroupId, Instant, LogPosition, SnapshotMeta,
     driver::{SnapshotFile, StoredSnapshot},
 };
 
@@ -46,6 +46,8 @@ pub(super) enum DiskDone {
     },
     /// The replica that replaces the ended one during a repair.
     Replaced(crate::Result<Box<dyn Group>>),
+    /// The restored backup has been copied to this file.
+    Restaged(SnapshotFile, Box<SnapshotMeta>),
     /// The work needs no reaction.
     Other,
 }
@@ -151,6 +153,12 @@ impl Disk {
 
     pub(super) fn read(&self, read: Read) -> Work {
         self.on_log(move |storage| read.run(storage).map(DiskDone::Read))
+    }
+
+    pub(super) fn restage_backup(&self, file: SnapshotFile, start: LogPosition) -> Work {
+        self.on_files(move |files| {
+            files.restage_backup(file, start).map(|meta| DiskDone::Restaged(file, meta.into()))
+        })
     }
 
     pub(super) fn remove_backup(&self) -> Work {
@@ -301,7 +309,10 @@ impl Disk {
                         if is_done { GroupId(group.0.wrapping_add(1)) } else { *group };
                 }
             }
-            DiskDone::Read(..) | DiskDone::Replaced(_) | DiskDone::Other => {}
+            DiskDone::Read(..)
+            | DiskDone::Replaced(_)
+            | DiskDone::Restaged(..)
+            | DiskDone::Other => {}
         }
     }
 }

@@ -34,6 +34,7 @@ mod repair;
 mod replaced;
 mod replica;
 mod report;
+mod restored;
 mod rival;
 mod rollback;
 mod saves;

@@ -310,6 +310,11 @@ impl Host {
             return Ok(());
         }
 
+        // After a vote, the node could no longer bootstrap.
+        if self.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.is_restaging()) {
+            return Ok(());
+        }
+
         match frame::split(&frame) {
             (Some(kind::RAFT), body) => self.on_messages(now, network, from, body),
             (Some(kind::SIGNAL), body) if self.named.is_some() => {

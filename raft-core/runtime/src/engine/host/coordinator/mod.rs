@@ -436,6 +436,12 @@ impl Host {
                 _ => self.main.on_read(now, result),
             },
             DiskDone::Checked { .. } => self.on_space_checked(now, network, was_low),
+            DiskDone::Restaged(file, meta) => {
+                if let Some(bootstrap) = &mut self.bootstrap {
+                    bootstrap.on_restaged(file.0, &meta);
+                    self.needs_refresh = true;
+                }
+            }
             DiskDone::Scrubbed | DiskDone::Replaced(_) | DiskDone::Other => {}
         }
     }

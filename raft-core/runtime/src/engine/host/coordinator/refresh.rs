@@ -281,6 +281,11 @@ impl Host {
                 }
                 return Ok(());
             }
+            Decision::Restage(file, start) => {
+                pending.begin_restaging();
+                self.resources.outbox.run(self.resources.disk.restage_backup(file, start));
+                return Ok(());
+            }
             Decision::Abandon(node) if self.may_enter => {
                 self.log(
                     Level::Info,
@@ -324,6 +329,10 @@ impl Host {
                 }
                 self.log(Level::Info, "an operator has created the cluster".into());
                 CommandReply::Begun
+            }
+            Some(Decision::Restage(..)) => {
+                self.needs_refresh = true;
+                CommandReply::NotYet("the restored backup is being copied".into())
             }
             Some(Decision::Wait(reason)) => CommandReply::NotYet(reason),
             None if is_new && peers.connected().all(|(_, peer)| peer.cluster_id().is_none()) => {

@@ -314,6 +314,12 @@ impl Startup {
             arguments => PendingBootstrap::new(arguments?, members, &settings, own.id, incarnation),
         };
 
+        if bootstrap.has_backup()
+            && let Some(earliest) = storage.files(server.node().origin().group).earliest_start()?
+        {
+            bootstrap.follow_clock(earliest);
+        }
+
         bootstrap.listens_until = Some(Instant(nanos(own.bootstrap_delay)));
         bootstrap.needs_init = own.needs_init;
         self.bootstrap = Some(bootstrap);

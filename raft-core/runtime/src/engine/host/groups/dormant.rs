@@ -148,7 +148,7 @@ impl<F: Format + Replicated + Send> Dormant for Typed<F> {
         let mut seed = Ok(None);
         if may_create && (archive.is_some() || backup.is_some()) {
             let file = server.new_file().map_err(|error| Error::Halted(error.to_string()))?;
-            seed = directory.stage_seed(id, file, archive, backup).map_err(Error::from);
+            seed = directory.stage_seed(id, file, archive, backup, None).map_err(Error::from);
         }
 
         let files = |id| directory.files(id);

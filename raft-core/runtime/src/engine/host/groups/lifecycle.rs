@@ -400,6 +400,11 @@ impl Table {
             }
             Done::Started(id, started) => self.on_started(id, *started, io),
             Done::Dropped(id, final_state) => self.on_dropped(id, final_state, io),
+            Done::Restaged(id, seed) => {
+                if let Some(member) = self.on_finished(id) {
+                    member.on_restaged(seed, io);
+                }
+            }
             Done::Finished(id) => {
                 self.on_finished(id);
             }

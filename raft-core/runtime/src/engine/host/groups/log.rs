@@ -5,7 +5,10 @@ use std::{mem, sync::Arc};
 use bytes::Bytes;
 use raft_core::{GroupId, driver::Journal};
 
-use super::{Io, dormant::Started};
+use super::{
+    Io,
+    dormant::{SeedResult, Started},
+};
 use crate::{
     Result,
     engine::{Queue, Work},
@@ -25,6 +28,8 @@ pub(super) enum Done {
     Dropped(GroupId, Option<Bytes>),
     /// The files of these groups are gone.
     Cleared(Vec<GroupId>),
+    /// The backup of this replica has been copied for the position at which its group starts.
+    Restaged(GroupId, Box<SeedResult>),
     /// Another job of this replica has finished.
     Finished(GroupId),
     Other,

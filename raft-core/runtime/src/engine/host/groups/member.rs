@@ -7,7 +7,7 @@ use raft_core::{GroupId, Incarnation, Instant, Lifecycle, NodeId, Term, rsm::Ado
 
 use super::{
     Io, crowding::Pace, dormant::SeedResult, entrance::Entrance, idle::Idling,
-    learners::KnownLearners, record::Record,
+    learners::KnownLearners, record::Record, restore::Restaging,
 };
 use crate::{
     GroupConfig, Result,
@@ -34,6 +34,7 @@ pub(super) struct Member {
     pub(super) entrance: Entrance,
     /// `None` once the replica has no use for a backup.
     pub(super) seed: Option<Box<SeedResult>>,
+    pub(super) restaging: Restaging,
     pub(super) idling: Idling,
     pub(super) pace: Pace,
     /// The latest leader that was reported to the handle.
@@ -90,6 +91,7 @@ impl Member {
             was_stored: !group.node().configuration_in_force_ref().is_blank(),
             idling: Idling::new(id, io),
             seed: Some(seed),
+            restaging: Restaging::Idle,
             pace: Pace::default(),
             config,
             channel,
@@ -157,6 +159,9 @@ impl Member {
 
         if self.replica.has_new_commits() {
             self.replica.record_progress();
+        }
+        if self.start_restaging(io) {
+            *in_flight += 1;
         }
         if self.seed.is_some()
             && !self.replica.is_blank()

@@ -5,12 +5,13 @@
 
 use std::collections::BTreeSet;
 
-use raft_core::{ClusterId, GroupId};
+use raft_core::{ClusterId, GroupId, LogPosition};
 
-use super::{Io, log::Done};
+use super::{Io, dormant::SeedResult, log::Done, member::Member};
 use crate::{
+    Error,
     engine::{
-        Queue,
+        Level, Queue,
         catalogue::{Change, Row},
     },
     store::{Archive, Seed},
@@ -35,6 +36,51 @@ impl Restore {
     pub(super) fn archive_for(&self, id: GroupId, row: &Row) -> Option<Archive> {
         let group = self.archive.groups.get(&id)?;
         (row.backup_id == Some(group.backup_id)).then(|| self.archive.clone())
+    }
+}
+
+/// The second copy of a backup, for the start that the group's initial members determine.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Restaging {
+    Idle,
+    Due(LogPosition),
+    InFlight,
+}
+
+impl Member {
+    /// Starts the job for [`Restaging::Due`], and returns whether there is one.
+    pub(super) fn start_restaging(&mut self, io: &mut Io<'_>) -> bool {
+        let Restaging::Due(start) = self.restaging else { return false };
+        let seed = self.take_seed().expect("only a replica with a backup copies it again");
+        self.restaging = Restaging::InFlight;
+
+        let id = self.id;
+        let directory = io.shared.directory.clone();
+        let restore = io.shared.restore.as_ref().filter(|_| seed.is_archived);
+        let archive = restore.map(|restore| restore.archive.clone());
+        let source = self.config.backup.clone().filter(|_| !seed.is_archived);
+        io.run_shared(Queue::Files, false, move || {
+            let copy =
+                directory.stage_seed(id, seed.file, archive.as_ref(), source.as_ref(), Some(start));
+            if !matches!(copy, Ok(Some(_))) {
+                // After a failure, the next start tries again.
+                let _ = directory.files(id).remove(&seed.file.to_string());
+            }
+            Ok(Done::Restaged(id, Box::new(copy.map_err(Error::from))))
+        });
+        true
+    }
+
+    /// Continues the creation. A replica whose backup is gone gets the data from the group's leader.
+    pub(super) fn on_restaged(&mut self, seed: Box<SeedResult>, io: &mut Io<'_>) {
+        if let Err(error) = &*seed {
+            let line = format!("{error}; this replica waits for the data of the other members");
+            io.log(Level::Error, &self.config.name, &line);
+        }
+
+        self.restaging = Restaging::Idle;
+        self.seed = Some(seed);
+        self.restart_application(io);
     }
 }
 

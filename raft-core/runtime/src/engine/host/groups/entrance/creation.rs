@@ -56,7 +56,7 @@ impl Member {
             Start::Bootstrap => obstacle_to_creation(row, &plan, &application.verdicts, io),
             Start::Join => "the group does not exist, and this replica only joins it".into(),
             Start::Wait => {
-                self.wait_for_operator();
+                self.pause_application();
                 return;
             }
         };

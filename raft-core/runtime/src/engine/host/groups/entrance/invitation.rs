@@ -36,13 +36,13 @@ impl Member {
         if let Some(invitation) = invitation {
             let claim = self.claim(row, &invitation);
             if claim.is_none() && invitation.listed.is_none() {
-                self.wait_for_operator();
+                self.pause_application();
                 return;
             }
             let change = Change::Enter { generation: row.generation, incarnation, claim };
             io.shared.registrar.submit(self.id, change);
         } else if self.config.start == Start::Wait && !row.needs(me) {
-            self.wait_for_operator();
+            self.pause_application();
             return;
         }
 

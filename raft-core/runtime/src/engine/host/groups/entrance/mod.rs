@@ -15,14 +15,15 @@ mod invitation;
 use raft_core::{ClusterId, Envelope, Instant, Lifecycle, Message, Node, NodeId};
 
 use super::{
-    Io, inquiry::Inquiry, joining::Joining, member::Member, registrar::Mode, rounds::Rounds,
-    types::Verdicts,
+    Io, inquiry::Inquiry, joining::Joining, member::Member, registrar::Mode, restore::Restaging,
+    rounds::Rounds, types::Verdicts,
 };
 use crate::{
     Error, GroupConfig, Result,
     engine::{
         Defence, Level, Start,
         catalogue::{Phase, Row},
+        host::restored::start_position,
         network::{
             frame::Seat,
             routed::{GroupSignal, Invitation},
@@ -116,7 +117,7 @@ impl Member {
         self.seed.as_deref()?.as_ref().ok()?.as_ref()
     }
 
-    fn take_seed(&mut self) -> Option<Seed> {
+    pub(super) fn take_seed(&mut self) -> Option<Seed> {
         self.seed.take()?.ok()?
     }
 
@@ -165,6 +166,11 @@ impl Member {
 
     /// Takes the next step of a replica that is outside, in a cluster with a catalogue.
     fn advance_application(&mut self, io: &mut Io<'_>) -> Result<()> {
+        if self.restaging != Restaging::Idle {
+            self.pause_application();
+            return Ok(());
+        }
+
         let me = io.hosts.id();
         let incarnation = self.replica.incarnation();
         let row = io.shared.registrar.row(self.id);
@@ -192,6 +198,15 @@ impl Member {
                     && backup_id
                         .is_none_or(|id| self.seed().is_some_and(|seed| seed.backup_id == id)) =>
             {
+                if let Some(seed) = self.seed().filter(|_| backup_id.is_some())
+                    && let Some(earliest) = seed.earliest
+                    && let start = start_position(earliest, initial.iter().map(|(_, disk)| *disk))
+                    && start != seed.bootstrap.position
+                {
+                    self.restaging = Restaging::Due(start);
+                    return Ok(());
+                }
+
                 let seed = match backup_id {
                     Some(_) => self.take_seed(),
                     None => None,
@@ -222,8 +237,8 @@ impl Member {
         }
     }
 
-    /// Stops the timer of a replica that waits for an operator.
-    fn wait_for_operator(&mut self) {
+    /// Stops the timer of a replica that waits for an operator or for its own disk.
+    fn pause_application(&mut self) {
         if let Entrance::Outside(application) = &mut self.entrance {
             application.rounds = None;
             application.invitation = None;
