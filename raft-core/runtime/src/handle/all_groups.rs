@@ -188,7 +188,8 @@ impl Runtime {
                 GroupPhase::Creating | GroupPhase::Deleting => continue,
             }
             out.write_all(&archive_label(&group.name)).map_err(cannot_write)?;
-            let backup = self.admin_of(&group.name)?.copy_snapshot(out, file, timeout).await;
+            let backup =
+                self.admin_of(&group.name)?.copy_snapshot(out, file, &self.admin(), timeout).await;
             total = total.and(backup.map_err(|error| in_group(&group.name, &error))?);
         }
 

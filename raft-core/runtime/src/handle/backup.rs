@@ -9,7 +9,14 @@ use raft_core::{
 };
 
 use super::Admin;
-use crate::{Call, Error, Result, request::call::Timeout, store::BACKUP_MAGIC};
+use crate::{
+    Call, Error, Result,
+    request::{
+        call::{Effect, Timeout},
+        messages::EngineRequest,
+    },
+    store::BACKUP_MAGIC,
+};
 
 /// A description of a backup that was written and verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +76,7 @@ impl Admin {
     ) -> Result<Backup> {
         let backup = match &self.hosts {
             Some(hosts) => hosts.download_all(out, name, timeout).await,
-            None => self.copy_snapshot(out, name, timeout).await,
+            None => self.copy_snapshot(out, name, self, timeout).await,
         };
         backup.map_err(|error| match error {
             // A backup changes nothing, so its outcome is never in doubt.
@@ -78,14 +85,17 @@ impl Admin {
         })
     }
 
+    /// Writes the backup of this group, with the label of `origin`.
     pub(super) async fn copy_snapshot(
         &self,
         out: &mut impl Write,
         name: &str,
+        origin: &Self,
         timeout: Timeout,
     ) -> Result<Backup> {
         let cannot_write = |error| Error::io(format!("write {name}"), error);
-        let (server, stage, meta) = self.current_snapshot(timeout).await?;
+        let (server, stage, mut meta) = self.current_snapshot(timeout).await?;
+        meta.label = origin.port.submit(Effect::None, EngineRequest::BackupLabel).await?;
         out.write_all(&meta.backup_head(BACKUP_MAGIC)).map_err(cannot_write)?;
 
         let mut digest = SnapshotDigest::new();

@@ -6,7 +6,7 @@ use raft_core::{GroupId, Inspection, NodeId};
 
 use super::{
     GroupMachine, Maintenance, check_outside, distinct,
-    file::BackupFile,
+    file::{BackupFile, Source},
     hosts::{check_one_cluster, read_catalogue},
 };
 use crate::{
@@ -59,6 +59,7 @@ impl Maintenance {
         let replicas = choose_replicas(&mut hosts, &catalogue)?;
 
         let mut out = BackupFile::create(path)?;
+        out.label = store::backup_label(hosts[0].main_cluster, None);
         let cannot_write = |error| BackupFile::cannot_write(path, error);
         out.file.write_all(ARCHIVE_MAGIC).map_err(cannot_write)?;
         for (id, Best { name, host, disk }) in &replicas {
@@ -75,7 +76,7 @@ impl Maintenance {
                 continue;
             }
             let archived = match &archive {
-                Some(archive) if catalogue.awaits_restore(id) => archive.copy(id)?,
+                Some(archive) if catalogue.awaits_restore(id) => archive.copy(id, out.label)?,
                 _ => None,
             };
             let Some(pieces) = archived else {
@@ -91,7 +92,7 @@ impl Maintenance {
         out.file.write_all(ARCHIVE_END).map_err(cannot_write)?;
 
         let backup = Backup::of_all(&store::verify_archive(out.file.path())?);
-        out.commit()?;
+        out.commit(Source::Stopped)?;
         Ok(GroupsBackup { backup, missing })
     }
 

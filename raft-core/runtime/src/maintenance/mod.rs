@@ -17,7 +17,7 @@ use std::{
 
 use bytes::Bytes;
 use capture::capture;
-use file::BackupFile;
+use file::{BackupFile, Source};
 pub use groups::GroupsBackup;
 use machine::AnyMachine;
 pub use machine::GroupMachine;
@@ -156,7 +156,8 @@ impl Maintenance {
     ///
     /// # Errors
     /// Returns an error if the server is running, if its data is corrupt or belongs to a cluster of
-    /// another name, or if the file cannot be written.
+    /// another name, if the file cannot be written, or if it holds anything but an older backup of the
+    /// same cluster.
     pub fn backup<F: Format + Send>(
         &self,
         dir: impl AsRef<Path>,
@@ -186,9 +187,11 @@ impl Maintenance {
         check_outside(path, dir)?;
 
         let mut out = BackupFile::create(path)?;
+        let group = self.group.is_some().then_some(node.disk.group);
+        out.label = store::backup_label(node.main_cluster, group);
         let meta = machine(node.disk.node)?.back_up(&mut node, &mut out)?;
         store::verify(out.file.path())?;
-        out.commit()?;
+        out.commit(Source::Stopped)?;
         Ok(Backup::of(&meta))
     }
 
@@ -355,6 +358,7 @@ fn write_backup(
             data.write_all(&piece)?;
         }
 
+        meta.label = out.label;
         meta.digest = digest.finish();
         meta.size_bytes = digest.len_bytes();
         out.file.write_all(&meta.backup_head(BACKUP_MAGIC))?;

@@ -103,6 +103,8 @@ pub(crate) enum EngineRequest {
     IsRevoked(Identity, Access, Reply<bool>),
     /// Returns the id of the cluster that this process has reached, if any.
     ClusterId(Reply<Option<ClusterId>>),
+    /// Returns the label for a backup of the handle's group, or 0 if the cluster's id is unknown.
+    BackupLabel(Reply<u64>),
     Shutdown,
 }
 

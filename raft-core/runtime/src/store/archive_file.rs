@@ -1,6 +1,6 @@
 //! Verifying and restoring an archive of named groups that is a file.
 
-use std::{fs::File, io::BufReader, iter::once, path::Path, sync::Arc};
+use std::{collections::BTreeMap, fs::File, io::BufReader, iter::once, path::Path, sync::Arc};
 
 use raft_core::{GroupId, SnapshotMeta};
 
@@ -12,13 +12,17 @@ use super::{
 };
 
 impl Archive {
-    /// Returns the pieces of the ordinary backup of the group `id`, if the archive has it.
+    /// Returns the pieces of the ordinary backup of the group `id`, if the archive has it. The
+    /// copy gets this `label`.
     pub(crate) fn copy(
         &self,
         id: GroupId,
+        label: u64,
     ) -> Result<Option<impl Iterator<Item = Result<Vec<u8>, StoreError>> + use<>>, StoreError> {
-        let with_head =
-            |backup: Backup<_>| once(Ok(backup.meta.backup_head(BACKUP_MAGIC))).chain(backup);
+        let with_head = |mut backup: Backup<_>| {
+            backup.meta.label = label;
+            once(Ok(backup.meta.backup_head(BACKUP_MAGIC))).chain(backup)
+        };
         Ok(self.open(id)?.map(with_head))
     }
 }
@@ -40,6 +44,25 @@ pub(super) fn for_each_group<E: From<StoreError>>(
         visit(&name, Backup::embedded(&mut reader, &file)?)?;
     }
     Ok(())
+}
+
+/// Returns the metadata of each group in a backup by name, without reading the data. The backup of a
+/// single group has the empty name.
+pub(crate) fn read_metadata(path: &Path) -> Result<BTreeMap<String, SnapshotMeta>, StoreError> {
+    let file = path.display().to_string();
+    let mut reader = BufReader::new(open_file(path)?);
+    if !read_magic(&mut reader, &file)? {
+        return Ok([(String::new(), Backup::open(open_file(path)?, &file)?.meta)].into());
+    }
+
+    let mut groups = BTreeMap::new();
+    while let Some(name) = read_label(&mut reader, &file)? {
+        let meta = Backup::embedded(&mut reader, &file)?.meta;
+        let skipped = reader.seek_relative(i64::try_from(meta.size_bytes).unwrap_or(i64::MAX));
+        skipped.map_err(|error| StoreError::io("read", &file, error))?;
+        groups.insert(name, meta);
+    }
+    Ok(groups)
 }
 
 /// Checks the archive at `path`, and returns the metadata of its groups.

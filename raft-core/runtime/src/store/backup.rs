@@ -3,7 +3,8 @@
 use std::{io::Read, sync::Arc};
 
 use raft_core::{
-    LogIndex, LogPosition, SnapshotMeta, Term, chunk::SnapshotDigest, driver::NoBackup,
+    ClusterId, GroupId, LogIndex, LogPosition, SnapshotMeta, Term, chunk::SnapshotDigest,
+    driver::NoBackup,
 };
 
 use super::{
@@ -25,6 +26,12 @@ const START_MAX: u64 = 1 << 61;
 /// after the gap, and its data still has the original index.
 pub(super) const RESTORED_FILE: &str = "founding";
 pub(super) const RESTORING_FILE: &str = "founding.new";
+
+/// Returns the number that names the origin of a backup in [`SnapshotMeta::label`], which is 0 in the
+/// runtime's snapshots. `group` is the named group of a backup that has no other.
+pub(crate) fn backup_label(cluster: ClusterId, group: Option<GroupId>) -> u64 {
+    cluster.0 ^ group.map_or(0, |group| group.0)
+}
 
 /// Returns the earliest position at which a new cluster starts if it keeps the log up to `kept`.
 pub(crate) fn after_gap(kept: LogPosition, gap: u64) -> Result<LogPosition, StoreError> {

@@ -46,10 +46,10 @@ pub(crate) use self::redb::Backend;
 #[cfg(feature = "redb")]
 pub use self::redb::Redb;
 pub(crate) use archive::{ARCHIVE_END, ARCHIVE_MAGIC, Archive, archive_label};
-pub(crate) use backup::follow_clock;
 #[cfg(feature = "io")]
 pub use backup::restore;
 pub use backup::{BACKUP_MAGIC, DEFAULT_GAP, restore_into};
+pub(crate) use backup::{backup_label, follow_clock};
 pub(crate) use dir::Lifetime;
 pub(crate) use entries::EntryCollector;
 pub use error::StoreError;
@@ -65,7 +65,7 @@ pub(crate) use storage::BlankState;
 pub use storage::StorageOptions;
 #[cfg(feature = "io")]
 pub(crate) use {
-    archive_file::{is_archive, restore_archive, verify_archive},
+    archive_file::{is_archive, read_metadata, restore_archive, verify_archive},
     backup::{after_gap, restore_file, verify},
     stopped::{Part, Stopped},
     trial::{BackupData, try_archive},

@@ -4,7 +4,7 @@ use std::{mem, sync::Arc};
 
 use bytes::Bytes;
 use raft_core::{
-    BootId, GroupId, HardState, Incarnation, Inspection, LogIndex, SnapshotMeta,
+    BootId, ClusterId, GroupId, HardState, Incarnation, Inspection, LogIndex, SnapshotMeta,
     chunk::SnapshotDigest,
     driver::{Journal, NOTE_FILE, SnapshotFile, StoredSnapshot, UNDO_FILE, resume_database},
     rsm::{self, Contents, Replay, StartError},
@@ -52,6 +52,8 @@ pub(crate) struct Stopped<'a> {
     pub(crate) disk: Inspection,
     /// The only group or the group of all hosts, whose id stands for the name of the cluster.
     pub(crate) main_group: GroupId,
+    /// The cluster id that `main_group` had when the directory was opened.
+    pub(crate) main_cluster: ClusterId,
     pub(crate) host_record: Option<Bytes>,
     /// The engine's record of the replica, if that belongs to a named group.
     pub(crate) group_record: Option<Bytes>,
@@ -100,6 +102,7 @@ impl<'a> Stopped<'a> {
             store,
             access: Access::Read,
             journal,
+            main_cluster: disk.cluster,
             disk,
             main_group,
             host_record,

@@ -30,6 +30,7 @@ use crate::{
         messages::{EngineRequest, OperationReply},
     },
     schema::Interface,
+    store::backup_label,
     util::{earliest, nanos},
 };
 
@@ -125,6 +126,11 @@ impl Channel {
             EngineRequest::Metrics(reply) => complete(reply, Err(Error::NotAServer)),
             EngineRequest::IsRevoked(.., reply) => complete(reply, Err(Error::NotAServer)),
             EngineRequest::ClusterId(reply) => complete(reply, Ok(context.links.cluster_id())),
+            EngineRequest::BackupLabel(reply) => {
+                let group = context.route.map(|route| route.group);
+                let label = context.links.cluster_id().map_or(0, |id| backup_label(id, group));
+                complete(reply, Ok(label));
+            }
             EngineRequest::Shutdown => self.shut_down(now),
         }
     }
