@@ -104,13 +104,7 @@ fn report(error: &Trouble) -> u8 {
     }
 
     let cluster_error = error.downcast_ref::<Error>();
-    let hint = match cluster_error {
-        Some(Error::TimedOut(_) | Error::SessionEnded(_)) => {
-            "kv: probably most servers are down (see kv status), or their disks are nearly full\n"
-        }
-        _ => "",
-    };
-    let _exit_code_suffices = write!(io::stderr(), "kv: {error}\n{hint}");
+    let _exit_code_suffices = writeln!(io::stderr(), "kv: {error}");
 
     match cluster_error {
         Some(Error::Unknown(_) | Error::ReplyLost) => EXIT_UNKNOWN_OUTCOME,

@@ -9,7 +9,7 @@ use miniserde::Serialize;
 use raft_core::{NodeId, Role};
 
 use super::{Console, print, print_json};
-use crate::{Error, NodeStatus, Result, ServerStatus};
+use crate::{Error, NodeStatus, Result, ServerStatus, request::status::Probed};
 
 /// How long the command waits for a server, unless the timeout of requests is shorter or much longer.
 pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,6 +30,38 @@ Each line has a server's address, id, membership and role, and then:
 struct Survey {
     has_leader: bool,
     rows: Vec<Row>,
+    others: Vec<OtherAddress>,
+}
+
+/// An address that the command was given, and that no row has.
+#[derive(Serialize)]
+struct OtherAddress {
+    address: String,
+    /// The server that has responded there.
+    id: Option<u64>,
+    summary: String,
+}
+
+impl OtherAddress {
+    fn new(address: String, probed: Probed, servers: &[ServerStatus]) -> Self {
+        let (id, summary) = match probed {
+            Probed::Denied(reason) | Probed::Absent(reason) => {
+                (None, format!("not usable: {reason}"))
+            }
+            Probed::Server { id, advertised, cluster } => {
+                let is_listed = servers
+                    .iter()
+                    .any(|server| server.id == id && Some(&server.address) == advertised.as_ref());
+                let summary = match cluster {
+                    _ if is_listed => format!("another address of {id}"),
+                    None => format!("{id} runs there, and has not joined a cluster"),
+                    Some(_) => format!("{id} runs there, but the servers above do not list it"),
+                };
+                (Some(id.0), summary)
+            }
+        };
+        Self { address, id, summary }
+    }
 }
 
 struct Row {
@@ -44,6 +76,7 @@ struct Row {
 struct StatusJson {
     leader: Option<u64>,
     servers: Vec<ServerJson>,
+    other_addresses: Vec<OtherAddress>,
 }
 
 #[derive(Serialize)]
@@ -126,14 +159,14 @@ fn reason(error: &Error) -> String {
 }
 
 impl Console {
-    /// Prints a line for each member, and then for each other server. Returns whether there is a leader. The
-    /// legend goes to standard error, so that scripts see only these lines.
+    /// Prints a line for each member, each other server, and each other address that was given. Returns
+    /// whether there is a leader. The legend goes to standard error, so that scripts see only these lines.
     pub(super) fn status(&self) -> Result<bool> {
-        let Survey { has_leader, rows } = self.survey()?;
+        let Survey { has_leader, rows, others } = self.survey()?;
         if self.prints_json {
             let leader = if has_leader { rows.first().map(|row| row.id.0) } else { None };
             let servers: Vec<_> = rows.iter().map(Row::json).collect();
-            print_json(&StatusJson { leader, servers })?;
+            print_json(&StatusJson { leader, servers, other_addresses: others })?;
             return Ok(has_leader);
         }
 
@@ -143,6 +176,13 @@ impl Console {
                 print("no members:")?;
             }
             print(&row.line())?;
+        }
+
+        if !others.is_empty() {
+            print("other addresses:")?;
+        }
+        for OtherAddress { address, summary, .. } in &others {
+            print(&format!("{address}  {summary}"))?;
         }
 
         let _only_a_hint = io::stderr().write_all(LEGEND.as_bytes());
@@ -162,6 +202,11 @@ impl Console {
             None
         };
 
+        let known = servers.iter().map(|server| server.address.clone()).collect();
+        let probes = admin.probe_seeds(known).timeout(self.status_timeout).wait()?;
+        let describe = |(address, probed)| OtherAddress::new(address, probed, &servers);
+        let others = probes.into_iter().map(describe).collect();
+
         let mut rows = Vec::new();
         for &id in members.iter().flatten() {
             let server =
@@ -175,6 +220,6 @@ impl Console {
             is_member,
             server: Some(server),
         }));
-        Ok(Survey { has_leader: members.is_some(), rows })
+        Ok(Survey { has_leader: members.is_some(), rows, others })
     }
 }

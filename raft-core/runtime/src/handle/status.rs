@@ -89,6 +89,35 @@ impl Admin {
         Call::steps(|timeout| async move { admin.statuses(timeout).await })
     }
 
+    /// Reports what runs at each address of this client's configuration, other than the `known` ones.
+    #[cfg(feature = "io")]
+    pub(crate) fn probe_seeds(
+        &self,
+        known: Vec<String>,
+    ) -> Call<Vec<(String, crate::request::status::Probed)>> {
+        use crate::request::status::Probed;
+
+        self.call(|admin, deadline| async move {
+            let port = &admin.port;
+            let mut seeds = port.submit(Effect::None, EngineRequest::Seeds).await?;
+            seeds.retain(|seed| !known.contains(seed));
+            let probe = |address: &String| {
+                port.submit(Effect::None, |reply| EngineRequest::Probe(address.clone(), reply))
+            };
+            let probes: Vec<_> = seeds.iter().map(probe).collect();
+
+            let mut results = Vec::new();
+            for (address, probe) in seeds.into_iter().zip(probes) {
+                let probed = match port.within(Some(Timeout::At(deadline)), probe).await {
+                    Err(Error::TimedOut(_)) => Probed::Absent("it did not respond in time".into()),
+                    probed => probed??,
+                };
+                results.push((address, probed));
+            }
+            Ok(results)
+        })
+    }
+
     pub(crate) async fn health_of(&self, node: NodeId, timeout: Timeout) -> Result<Health> {
         let status = StatusRequest::send(&self.port, timeout, node).receive().await?;
         status.health.ok_or_else(Error::unexpected_reply)

@@ -16,6 +16,7 @@ use super::{
     command::{Command, CommandReply},
     feed::{End, EndSender, FeedSender},
     identity::{Access, Identity},
+    status::Probed,
 };
 use crate::Result;
 
@@ -103,6 +104,10 @@ pub(crate) enum EngineRequest {
     IsRevoked(Identity, Access, Reply<bool>),
     /// Returns the id of the cluster that this process has reached, if any.
     ClusterId(Reply<Option<ClusterId>>),
+    /// Returns the addresses with which the client was configured.
+    Seeds(Reply<Vec<String>>),
+    /// Connects to an address only to learn what runs there.
+    Probe(String, Reply<Probed>),
     /// Returns the label for a backup of the handle's group, or 0 if the cluster's id is unknown.
     BackupLabel(Reply<u64>),
     Shutdown,

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use raft_core::{LogIndex, Role, Term};
+use raft_core::{ClusterId, LogIndex, NodeId, Role, Term};
 use serde::{Deserialize, Serialize};
 
 /// Whether a server can serve requests, and if not, why.
@@ -104,4 +104,15 @@ pub struct NodeStatus {
     /// The unrepaired corruption of this server and of its peers, and this server's lost or faulty
     /// named replicas, for humans.
     pub damage: Option<String>,
+}
+
+/// The result of a connection to one address.
+#[cfg_attr(not(feature = "io"), allow(dead_code, reason = "only the operator's commands probe"))]
+pub(crate) enum Probed {
+    /// A server that may belong to the client's cluster. `cluster` is `None` if it states none.
+    Server { id: NodeId, advertised: Option<String>, cluster: Option<ClusterId> },
+    /// A server has not admitted the client, for this reason, so its cluster is unknown.
+    Denied(String),
+    /// No server of the client's cluster is there, for this reason.
+    Absent(String),
 }

@@ -126,6 +126,10 @@ impl Channel {
             EngineRequest::Metrics(reply) => complete(reply, Err(Error::NotAServer)),
             EngineRequest::IsRevoked(.., reply) => complete(reply, Err(Error::NotAServer)),
             EngineRequest::ClusterId(reply) => complete(reply, Ok(context.links.cluster_id())),
+            EngineRequest::Seeds(reply) => complete(reply, Ok(context.links.seeds())),
+            EngineRequest::Probe(address, reply) => {
+                context.links.probe(now, context.network, address, reply);
+            }
             EngineRequest::BackupLabel(reply) => {
                 let group = context.route.map(|route| route.group);
                 let label = context.links.cluster_id().map_or(0, |id| backup_label(id, group));

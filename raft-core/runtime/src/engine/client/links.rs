@@ -29,6 +29,10 @@ use crate::{
         },
         spare_addresses::SPARE_ADDRESSES_MAX,
     },
+    request::{
+        call::{Reply, complete},
+        status::Probed,
+    },
     util::nanos,
 };
 
@@ -78,6 +82,8 @@ enum Target {
     Server(NodeId),
     /// The address that a search has dialed. Only the handshake reveals its server.
     Search(String),
+    /// An address whose server the client only reports, and does not use.
+    Probe(Reply<Probed>),
 }
 
 #[derive(Default)]
@@ -192,7 +198,7 @@ impl Links {
     pub(super) fn node(&self, connection: ConnectionId) -> Option<NodeId> {
         match self.connections.get(&connection)? {
             Target::Server(node) => Some(*node),
-            Target::Search(_) => None,
+            Target::Search(_) | Target::Probe(_) => None,
         }
     }
 
@@ -333,20 +339,22 @@ impl Links {
     /// Returns the most likely reason why calls time out.
     pub(super) fn diagnosis(&self) -> String {
         let is_alone = self.book_index == LogIndex::ZERO && self.links.keys().eq(&self.local);
-        match &self.last_failure {
-            Some(failure) if is_alone || !self.is_connected() => format!("no server responds ({failure})"),
-            _ if self.reaches_majority() => {
-                "most servers are reachable, but no leader responded, for example because their \
-                 state machines have stopped or none reaches a majority; `Admin::status` has the cause"
-                    .into()
-            }
-            _ => "no leader responded; check that a majority of the servers is running".into(),
-        }
-    }
+        let down = self.links.iter().filter(|(node, _)| !self.reaches(**node));
+        let down: Vec<_> = down.filter_map(|(_, link)| link.failure.as_deref()).collect();
+        let reasons = down.join("; ");
 
-    fn reaches_majority(&self) -> bool {
-        let servers = self.book();
-        2 * servers.keys().filter(|node| self.reaches(**node)).count() > servers.len()
+        match &self.last_failure {
+            Some(failure) if is_alone || !self.is_connected() => {
+                format!("no server responds ({})", if down.is_empty() { failure } else { &reasons })
+            }
+            _ if !down.is_empty() && 2 * down.len() >= self.links.len() => format!(
+                "no leader responded, and {} of {} servers are unreachable ({reasons}); a majority \
+                 must be running",
+                down.len(),
+                self.links.len()
+            ),
+            _ => "no leader responded; the status of the servers has the cause".into(),
+        }
     }
 
     /// Returns whether `node` is this process's server, or is connected.
@@ -440,6 +448,39 @@ impl Links {
         self.connections.insert(connection, Target::Search(address));
     }
 
+    pub(super) fn seeds(&self) -> Vec<String> {
+        self.search.seeds()
+    }
+
+    pub(super) fn probe(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        address: String,
+        reply: Reply<Probed>,
+    ) {
+        let connection = network.dial(now, Owner::Client, address, None);
+        self.connections.insert(connection, Target::Probe(reply));
+    }
+
+    /// Completes a probe, and returns the reason to close its connection.
+    fn finish_probe(&mut self, connection: ConnectionId, theirs: &Greeting) -> Failure {
+        let met = self.greeting.hello.meets(&theirs.hello, None);
+        let probed = match (met, self.greeting.check_same_cluster(theirs)) {
+            (Err(stranger), _) => Probed::Absent(stranger.to_string()),
+            (_, Err(failure)) => Probed::Absent(failure.to_string()),
+            (Ok(id), Ok(())) => {
+                let advertised = theirs.hello.book.get(&id).cloned();
+                Probed::Server { id, advertised, cluster: theirs.cluster_id() }
+            }
+        };
+
+        if let Some(Target::Probe(reply)) = self.connections.remove(&connection) {
+            complete(reply, Ok(probed));
+        }
+        Failure::new(FailureKind::Ended, "only the greeting was needed")
+    }
+
     fn next_search_address(&mut self, now: Instant) -> Option<String> {
         if !self.search.take_due(now) {
             return None;
@@ -478,6 +519,7 @@ impl Links {
         let (expected, route) = match self.connections.get(&connection) {
             Some(Target::Server(node)) => (Some(*node), None),
             Some(Target::Search(address)) => (None, Some(address.clone())),
+            Some(Target::Probe(_)) => return Err(self.finish_probe(connection, theirs)),
             None => return Ok(()),
         };
 
@@ -640,6 +682,15 @@ impl Links {
     pub(super) fn on_closed(&mut self, now: Instant, closed: Closed) {
         let Closed { connection, address, failure, .. } = closed;
         let Some(target) = self.connections.remove(&connection) else { return };
+        if let Target::Probe(reply) = target {
+            let probed = match failure.kind {
+                FailureKind::Unauthenticated | FailureKind::Excess => Probed::Denied,
+                _ => Probed::Absent,
+            };
+            complete(reply, Ok(probed(failure.to_string())));
+            return;
+        }
+
         let description = format!("{address}: {failure}");
         self.last_failure = Some(description.clone());
 

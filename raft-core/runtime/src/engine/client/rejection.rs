@@ -58,7 +58,7 @@ impl Rejection {
             ),
             Self::OutOfService => Some(
                 "the servers respond, but cannot serve requests, for example because their state \
-                 machines have stopped or diverged; `Admin::status` and their logs have the cause",
+                 machines have stopped or diverged; their status and their logs have the cause",
             ),
         }
     }

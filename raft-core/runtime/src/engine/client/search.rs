@@ -67,6 +67,10 @@ impl Search {
         self.former.iter()
     }
 
+    pub(super) fn seeds(&self) -> Vec<String> {
+        self.seeds.iter().map(|seed| seed.address.clone()).collect()
+    }
+
     pub(super) fn is_seed(&self, address: &str) -> bool {
         self.seeds.iter().any(|seed| seed.address == address)
     }
