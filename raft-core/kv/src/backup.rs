@@ -40,7 +40,11 @@ impl Group {
 
     /// Turns the stopped survivors in `dirs` into a new cluster, or with `dry_run` only describes it.
     pub fn recover(&self, dirs: &[PathBuf], gap: u64, dry_run: bool) -> Result<ExitCode, Trouble> {
-        let maintenance = Maintenance::new().cluster(&self.cluster).gap(gap);
+        let mut maintenance = Maintenance::new().cluster(&self.cluster).gap(gap);
+        if let Some(identity) = self.identity()? {
+            maintenance = maintenance.transport(identity.transport);
+        }
+
         if dry_run {
             return print_success(maintenance.plan_recovery(dirs)?.to_string());
         }

@@ -7,7 +7,7 @@ use std::{
 
 use raft_core::rsm::Format;
 
-use super::Config;
+use super::{ClientConfig, Config};
 use crate::{Backup, Error, Maintenance, Result};
 
 #[derive(clap::Subcommand)]
@@ -68,7 +68,9 @@ impl Task {
     /// Returns the settings for this subcommand, and completes the id in `config`.
     pub(super) fn prepare(&self, config: &mut Config) -> Maintenance {
         config.server.id = config.id.unwrap_or(config.server.id);
-        let mut maintenance = Maintenance::new().cluster(&config.common.settings.cluster);
+        let mut maintenance = Maintenance::new();
+        // The command blocks its thread, which may be the only one of the application's executor.
+        maintenance.client = ClientConfig { executor: None, ..config.common.clone() };
         maintenance.store = config.store.take();
 
         if let Self::Backup { group, .. }

@@ -34,8 +34,8 @@ use rand_chacha::ChaCha8Rng;
 pub(crate) use self::{
     catalogue::SharedCatalogue,
     host::{
-        GroupRecord, Replaced, name_of_group, recorded_for_group, recorded_incarnations,
-        recorded_types,
+        GroupRecord, Replaced, name_of_group, recorded_addresses, recorded_for_group,
+        recorded_incarnations, recorded_types,
     },
     network::typed::command_of,
     settings::{cluster_of_hosts, group_of},

@@ -8,6 +8,7 @@ mod machine;
 mod recover;
 mod recover_groups;
 mod report;
+mod running;
 
 use std::{
     io::{BufWriter, Seek, Write},
@@ -24,12 +25,14 @@ pub use machine::GroupMachine;
 use raft_core::{NodeId, SnapshotMeta, chunk::SnapshotDigest, rsm::Format};
 use recover::Plan;
 pub use report::{GroupsRecovery, Recovery, Restored, Survivor};
+use running::OldCluster;
 
 use crate::{
-    Backup, Error, Result,
-    engine::{Settings, cluster_of_hosts, group_of},
+    Backup, ClientConfig, Error, Result,
+    engine::{cluster_of_hosts, group_of},
     stack::with_large_stack,
     store::{self, BACKUP_MAGIC, BackupData, Fs, OpenStore, OsFs, Part, Stopped, StoreError},
+    transport::Transport,
 };
 
 /// Operations on backups and on the data directories of stopped servers. All of them block.
@@ -51,7 +54,8 @@ use crate::{
 #[derive(Debug)]
 #[must_use]
 pub struct Maintenance {
-    cluster: String,
+    /// The name of the cluster, and the transport with which a recovery reaches its servers.
+    pub(crate) client: ClientConfig,
     gap: u64,
     pub(crate) group: Option<String>,
     pub(crate) store: Option<Box<dyn OpenStore>>,
@@ -59,7 +63,7 @@ pub struct Maintenance {
 
 impl Default for Maintenance {
     fn default() -> Self {
-        Self { cluster: Settings::default().cluster, gap: 0, group: None, store: None }
+        Self { client: ClientConfig::new(Vec::<String>::new()), gap: 0, group: None, store: None }
     }
 }
 
@@ -71,7 +75,14 @@ impl Maintenance {
 
     /// Sets the name of the cluster that the directories must belong to. The default is `raft`.
     pub fn cluster(mut self, name: impl Into<String>) -> Self {
-        self.cluster = name.into();
+        self.client = self.client.cluster(name);
+        self
+    }
+
+    /// Sets the transport over which a recovery asks the old members whether they still run. The
+    /// default is [`Tcp`](crate::transport::Tcp).
+    pub fn transport(mut self, transport: impl Transport) -> Self {
+        self.client = self.client.transport(transport);
         self
     }
 
@@ -201,7 +212,7 @@ impl Maintenance {
     /// Returns an error in the same cases as `recover`, except that no state is loaded.
     pub fn plan_recovery(&self, dirs: &[impl AsRef<Path>]) -> Result<Recovery> {
         let mut nodes = self.open_survivors(distinct(dirs)?)?;
-        Ok(Plan::new(&mut nodes, self.gap)?.report())
+        Ok(self.plan(&mut nodes)?.report())
     }
 
     /// Turns the directories of the stopped survivors of a lost majority into those of a new
@@ -221,7 +232,8 @@ impl Maintenance {
     ///
     /// # Errors
     /// Returns an error if a server is running, if a directory is corrupt, if the directories do not
-    /// belong to one cluster, or if they still hold a majority of its voters.
+    /// belong to one cluster, or if they and the old members that still run are a majority of its voters.
+    /// The call asks those members at their recorded addresses, over the [transport](Self::transport).
     pub fn recover<F: Format + Send>(
         &self,
         dirs: &[impl AsRef<Path>],
@@ -257,9 +269,16 @@ impl Maintenance {
         machine: impl FnOnce(NodeId) -> Result<Box<dyn AnyMachine + 'm>>,
     ) -> Result<Recovery> {
         let mut nodes = self.open_survivors(dirs)?;
-        let recovery = Plan::new(&mut nodes, self.gap)?.run(machine)?;
+        let recovery = self.plan(&mut nodes)?.run(machine)?;
         nodes.into_iter().try_for_each(Stopped::close)?;
         Ok(recovery)
+    }
+
+    fn plan<'n, 'a>(&self, nodes: &'n mut [Stopped<'a>]) -> Result<Plan<'n, 'a>> {
+        let old = OldCluster::new(self.client.clone(), nodes, self.group.is_some());
+        let plan = Plan::new(nodes, self.gap)?;
+        plan.check_majority_is_lost(&old)?;
+        Ok(plan)
     }
 
     fn open_survivors(&self, dirs: Vec<Arc<dyn Fs>>) -> Result<Vec<Stopped<'_>>> {
@@ -280,15 +299,15 @@ impl Maintenance {
     fn open_part(&self, fs: Arc<dyn Fs>, part: Part<'_>) -> Result<Stopped<'_>> {
         let node = Stopped::open(fs, self.store.as_deref(), part)?;
         // The name also keeps one application from rewriting the data of another.
+        let cluster = &self.client.settings.cluster;
         let expected = match part {
-            Part::Whole => group_of(&self.cluster),
-            Part::Hosts | Part::Group(_) => group_of(&cluster_of_hosts(&self.cluster)),
+            Part::Whole => group_of(cluster),
+            Part::Hosts | Part::Group(_) => group_of(&cluster_of_hosts(cluster)),
         };
         if node.main_group != expected {
             return Err(Error::Config(format!(
-                "{} does not belong to a cluster named {}; set the name with --cluster",
-                node.path(),
-                self.cluster
+                "{} does not belong to a cluster named {cluster}; set the name with --cluster",
+                node.path()
             )));
         }
         Ok(node)

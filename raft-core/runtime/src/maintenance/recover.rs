@@ -14,7 +14,7 @@ use raft_core::{
     SnapshotMeta, StageId, driver::SnapshotFile, rsm::Format,
 };
 
-use super::{Recovery, Survivor, capture, machine::AnyMachine};
+use super::{Recovery, Survivor, capture, machine::AnyMachine, running::OldCluster};
 use crate::{
     DatabaseError, Error, Result,
     engine::{GroupRecord, Replaced, name_of_group},
@@ -33,6 +33,8 @@ pub(super) struct Plan<'n, 'a> {
 struct Target {
     members: Configuration,
     start: LogPosition,
+    /// The survivors that could vote in the old cluster, or `None` if the recovery has begun.
+    old_voters: Option<Vec<NodeId>>,
     replaced: Replaced,
 }
 
@@ -59,7 +61,7 @@ impl<'n, 'a> Plan<'n, 'a> {
             Some((at, replaced)) => {
                 let disk = &nodes[at].disk;
                 let members = disk.configuration.clone();
-                Some((at, Target { members, start: disk.last, replaced }))
+                Some((at, Target { members, start: disk.last, old_voters: None, replaced }))
             }
             None => choose(&nodes, gap)?,
         };
@@ -71,6 +73,43 @@ impl<'n, 'a> Plan<'n, 'a> {
 
         let group = nodes[0].group_record.clone().map(name_of_group).transpose()?;
         Ok(Some(Self { nodes, group, target }))
+    }
+
+    /// Fails unless the majority of `old` is lost, as far as its running servers show.
+    pub(super) fn check_majority_is_lost(&self, old: &OldCluster) -> Result<()> {
+        let Some(survivors) = &self.target.old_voters else { return Ok(()) };
+        let running = old.running(self.group.as_deref())?;
+        let configuration = &self.nodes[0].disk.configuration;
+        let is_intact = |id: &NodeId| survivors.contains(id) || running.intact.contains_key(id);
+
+        let subject =
+            self.group.as_ref().map_or("the cluster".into(), |name| format!("the group `{name}`"));
+        let intact: Vec<_> =
+            running.intact.iter().map(|(id, at)| format!("{id} at {at}")).collect();
+        let intact = intact.join(", ");
+
+        // The survivors' configuration may be outdated, so a leader counts by itself.
+        let reason = if running.serving.is_some() {
+            format!(
+                "{subject} still serves ({intact}), and a recovery would lose its newer writes; start \
+                 this server as usual, or replace it"
+            )
+        } else if is_quorum(configuration, is_intact) {
+            format!(
+                "with the running servers ({intact}), {subject} still has a majority of its voters, \
+                 which loses nothing without a recovery; start the stopped ones"
+            )
+        } else if is_quorum(configuration, |id| is_intact(id) || running.denied.contains_key(id)) {
+            let reasons: Vec<_> = running.denied.into_values().collect();
+            format!(
+                "{subject} may still have a majority, because running servers did not admit this \
+                 command ({}); run it with their clients' certificate and user, or stop them",
+                reasons.join("; ")
+            )
+        } else {
+            return Ok(());
+        };
+        Err(rejected(&self.nodes, reason))
     }
 
     pub(super) fn report(&self) -> Recovery {
@@ -232,6 +271,13 @@ fn rejected(nodes: &[&mut Stopped<'_>], reason: impl std::fmt::Display) -> Error
     Error::Config(format!("cannot recover from {}: {reason}", dirs.join(", ")))
 }
 
+fn is_quorum(configuration: &Configuration, includes: impl Fn(&NodeId) -> bool) -> bool {
+    let has_majority =
+        |voters: &[NodeId]| 2 * voters.iter().filter(|id| includes(id)).count() > voters.len();
+    let outgoing = configuration.outgoing();
+    has_majority(configuration.voters()) && (outgoing.is_empty() || has_majority(outgoing))
+}
+
 /// Returns the position of the best survivor in `nodes` and the new cluster, or `None` if `nodes`
 /// are a majority of the voters.
 fn choose(nodes: &[&mut Stopped<'_>], gap: u64) -> Result<Option<(usize, Target)>> {
@@ -243,12 +289,10 @@ fn choose(nodes: &[&mut Stopped<'_>], gap: u64) -> Result<Option<(usize, Target)
     // A disk that has been replaced cannot vote, even though it has the id of a voter.
     let can_vote = |id: &&NodeId| {
         let is_listed = |disk: Incarnation| [Incarnation(0), disk].contains(&old.incarnation(**id));
-        plan.survivors.contains(id)
-            && disks.iter().any(|disk| disk.node == **id && is_listed(disk.incarnation))
+        disks.iter().any(|disk| disk.node == **id && is_listed(disk.incarnation))
     };
-    let has_majority =
-        |voters: &[NodeId]| 2 * voters.iter().filter(can_vote).count() > voters.len();
-    if has_majority(old.voters()) && (old.outgoing().is_empty() || has_majority(old.outgoing())) {
+    let old_voters: Vec<_> = plan.survivors.iter().filter(can_vote).copied().collect();
+    if is_quorum(old, |id| old_voters.contains(id)) {
         return Ok(None);
     }
 
@@ -267,7 +311,7 @@ fn choose(nodes: &[&mut Stopped<'_>], gap: u64) -> Result<Option<(usize, Target)
 
     let cluster = disks[best].cluster;
     let replaced = Replaced { cluster, source: plan.keep, kept: plan.last, lost, gap };
-    Ok(Some((best, Target { members, start, replaced })))
+    Ok(Some((best, Target { members, start, old_voters: Some(old_voters), replaced })))
 }
 
 #[expect(clippy::disallowed_types, reason = "a recovery is never simulated")]

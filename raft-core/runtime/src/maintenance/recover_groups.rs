@@ -14,6 +14,7 @@ use super::{
     GroupMachine, GroupsRecovery, Maintenance, Recovery, distinct,
     hosts::read_catalogue,
     recover::{Plan, latest_recovery},
+    running::OldCluster,
 };
 use crate::{
     Error, Result,
@@ -35,7 +36,7 @@ impl Maintenance {
     /// repeat it with the same arguments. Afterwards, start the hosts and open the groups as usual.
     ///
     /// # Errors
-    /// Returns an error if a host is running, if a directory is corrupt, or if the directories do not
+    /// Returns an error if any host of the cluster is running, if a directory is corrupt, or if the directories do not
     /// belong to one cluster. If only some groups cannot be recovered, for example because `machine`
     /// fails, the error names them, and the hosts and all other groups have been recovered.
     pub fn recover_groups(
@@ -44,6 +45,7 @@ impl Maintenance {
         mut machine: impl FnMut(&str, NodeId) -> Result<GroupMachine>,
     ) -> Result<GroupsRecovery> {
         let hosts = self.open_all(distinct(dirs)?, Part::Hosts)?;
+        self.check_stopped(&hosts)?;
         Pass::new(self.gap, Some(&mut machine)).run(hosts)
     }
 
@@ -53,7 +55,24 @@ impl Maintenance {
     /// Returns an error in the same cases as `recover_groups`, except that no state is loaded.
     pub fn plan_groups_recovery(&self, dirs: &[impl AsRef<Path>]) -> Result<GroupsRecovery> {
         let hosts = self.open_all(distinct(dirs)?, Part::Hosts)?;
+        self.check_stopped(&hosts)?;
         Pass::new(self.gap, None).run(hosts)
+    }
+
+    /// Fails if any other host runs with its data, because even one can be the majority of a group.
+    fn check_stopped(&self, hosts: &[Stopped<'_>]) -> Result<()> {
+        let old = OldCluster::new(self.client.clone(), hosts, true);
+        let running = old.running(None)?;
+        let intact = running.intact.iter().map(|(id, address)| format!("{id} at {address}"));
+        let all: Vec<_> = intact.chain(running.denied.into_values()).collect();
+        if all.is_empty() {
+            return Ok(());
+        }
+        Err(Error::Config(format!(
+            "cannot recover all groups while hosts are running ({}), because their replicas would \
+             count as lost; stop them and add their directories, or recover one group with --group",
+            all.join("; ")
+        )))
     }
 }
 

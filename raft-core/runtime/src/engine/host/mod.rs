@@ -48,5 +48,5 @@ pub(crate) use self::{groups::NewReplica, replaced::Replaced};
 #[cfg(feature = "io")]
 pub(crate) use self::{
     groups::{GroupRecord, name_of_group, recorded_for_group},
-    record::{recorded_incarnations, recorded_types},
+    record::{recorded_addresses, recorded_incarnations, recorded_types},
 };

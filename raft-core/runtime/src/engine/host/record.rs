@@ -221,6 +221,12 @@ pub(crate) fn recorded_types(record: Option<&[u8]>) -> RecordedTypes {
     record.and_then(HostRecord::decode).unwrap_or_default().recorded_types()
 }
 
+/// Returns the addresses of the members, according to a host record.
+#[cfg(feature = "io")]
+pub(crate) fn recorded_addresses(record: Option<&[u8]>) -> Book {
+    record.and_then(HostRecord::decode).unwrap_or_default().addresses
+}
+
 /// Returns the incarnations that may have written the database, according to a host record.
 #[cfg(feature = "io")]
 pub(crate) fn recorded_incarnations(record: Option<&[u8]>) -> Vec<Incarnation> {
