@@ -12,6 +12,9 @@ use raft_runtime::{ClientConfig, Handle, Replicated};
 pub use crate::legacy::client::{Client, Wires, connect};
 use crate::{error::Trouble, tls::Identity};
 
+/// The address of a client that is given none.
+pub(crate) const DEFAULT_SERVER: &str = "127.0.0.1:7001";
+
 /// Connects to the cluster named `cluster`, and fails as soon as each of `servers` has failed once.
 /// `timeout` is the default timeout of the handle's calls.
 pub fn open(
@@ -37,11 +40,9 @@ pub fn open_as<M: Replicated>(
     }
 
     let kv = raft_runtime::connect_with(config)?;
-    kv.connected().wait().map_err(|error| {
-        format!(
-            "{error}: pass addresses with --servers and, if the servers use certificates, yours \
-             with --certs"
-        )
+    kv.connected().wait().map_err(|error| match servers {
+        [only] if only == DEFAULT_SERVER => format!("{error}; --servers sets another address"),
+        _ => error.to_string(),
     })?;
     Ok(kv)
 }

@@ -93,7 +93,7 @@ const CLIENT_OPTIONS: &str = "Options of client commands";
 pub struct Group {
     /// Addresses of servers; one that responds is enough
     #[arg(long, global = true, env = "KV_SERVERS", help_heading = CLIENT_OPTIONS)]
-    #[arg(value_delimiter = ',', default_value = "127.0.0.1:7001")]
+    #[arg(value_delimiter = ',', default_value = client::DEFAULT_SERVER)]
     pub servers: Vec<String>,
     /// The name of the cluster
     #[arg(long, global = true, env = "KV_CLUSTER", default_value = "kv")]

@@ -163,7 +163,7 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, &'static str> {
     // A fraction without a unit is a slip, and an overflow saturates.
     let lacks_unit = text.contains('.') && !text.contains(char::is_alphabetic);
     match size {
-        Ok(ByteSize(bytes @ 1..u64::MAX)) if !lacks_unit => Ok(bytes),
+        Ok(ByteSize(bytes @ 1..)) if bytes < u64::MAX && !lacks_unit => Ok(bytes),
         _ => Err("use a number above 0 with a decimal or binary unit, as in 500MB, 2GiB or 8Gi"),
     }
 }

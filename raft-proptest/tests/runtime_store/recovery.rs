@@ -13,7 +13,7 @@ use raft_core::{
 use raft_proptest::conform::Disk;
 use raft_runtime::{
     Config, Maintenance, Recovery,
-    store::{DEFAULT_GAP, Files, Fs, Redb},
+    store::{Files, Fs, Redb},
 };
 
 use crate::{Contents, contents, disk_with, open};
@@ -81,7 +81,7 @@ fn check(disks: &[Disk; 2], recovery: &Recovery) {
 
         assert_eq!(machine.machine().0.query(()), 7);
         let node = server.node();
-        assert_eq!(node.last().index.0, recovery.kept.index.0 + DEFAULT_GAP);
+        assert_eq!(node.last().index.0, recovery.kept.index.0 + recovery.gap);
         assert_eq!(node.configuration_in_force_ref().voters(), [NodeId(1), NodeId(2)]);
         (node.origin().cluster, node.snapshot().cloned())
     };

@@ -182,8 +182,8 @@ fn member_commands_report_their_results() {
 }
 
 #[test]
-fn a_timeout_names_its_likely_causes() {
-    let likely = ["no effect", "most servers are down", "kv status", "disks are nearly full"];
+fn a_timeout_names_its_cause() {
+    let likely = ["no effect", "2 of 3 servers are unreachable"];
     let put = &["put", "a", "1"][..];
     let get = &["get", "a"][..];
     let watch = &["watch", "a"][..];
@@ -219,7 +219,7 @@ fn a_client_without_a_certificate_is_advised_to_pass_one() {
     };
     let client = certs.join("client.pem");
     wait_for("the server", || get(&["--certs", client.to_str().unwrap()]).code == 1);
-    check(get(&[]), 2, &["yours with --certs"]);
+    check(get(&[]), 2, &["uses TLS; pass a certificate with --certs"]);
 }
 
 #[test]

@@ -48,7 +48,7 @@ impl OtherAddress {
             Probed::Denied(reason) | Probed::Absent(reason) => {
                 (None, format!("not usable: {reason}"))
             }
-            Probed::Server { id, advertised, cluster } => {
+            Probed::Server { id, advertised, cluster, .. } => {
                 let is_listed = servers
                     .iter()
                     .any(|server| server.id == id && Some(&server.address) == advertised.as_ref());

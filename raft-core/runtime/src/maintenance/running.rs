@@ -5,7 +5,7 @@ use std::{cell::OnceCell, collections::BTreeMap, time::Duration};
 use raft_core::{ClusterId, NodeId, Role, client::protocol::Book};
 
 use crate::{
-    Admin, ClientConfig, GroupInfo, Health, Result, Runtime, connect_with,
+    Admin, ClientConfig, Error, GroupInfo, Health, Result, Runtime, connect_with,
     engine::recorded_addresses, replicated::Stateless, request::status::Probed, store::Stopped,
 };
 
@@ -121,6 +121,14 @@ impl OldCluster {
             match probed {
                 Probed::Server { cluster, .. } if cluster == self.cluster => {
                     reachable.push(address)
+                }
+                Probed::Server { id, replaced, .. }
+                    if self.cluster.is_some_and(|own| replaced.contains(&own)) =>
+                {
+                    return Err(Error::Config(format!(
+                        "this cluster has already been recovered, and {id} at {address} belongs to the new \
+                         one; start this server with --join in an empty directory"
+                    )));
                 }
                 Probed::Denied(reason) => drop(denied.insert(id, format!("{address}: {reason}"))),
                 Probed::Server { .. } | Probed::Absent(_) => {}

@@ -109,8 +109,14 @@ pub struct NodeStatus {
 /// The result of a connection to one address.
 #[cfg_attr(not(feature = "io"), allow(dead_code, reason = "only the operator's commands probe"))]
 pub(crate) enum Probed {
-    /// A server that may belong to the client's cluster. `cluster` is `None` if it states none.
-    Server { id: NodeId, advertised: Option<String>, cluster: Option<ClusterId> },
+    /// A server that may belong to the client's cluster.
+    Server {
+        id: NodeId,
+        advertised: Option<String>,
+        cluster: Option<ClusterId>,
+        /// The clusters from which the server's cluster was recovered.
+        replaced: Vec<ClusterId>,
+    },
     /// A server has not admitted the client, for this reason, so its cluster is unknown.
     Denied(String),
     /// No server of the client's cluster is there, for this reason.

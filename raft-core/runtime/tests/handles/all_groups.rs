@@ -211,7 +211,7 @@ fn each_group_is_raised_to_the_version_that_all_its_members_have() {
 }
 
 #[test]
-fn a_larger_gap_keeps_the_indexes_increasing_when_a_group_is_restored_twice() {
+fn the_indexes_keep_increasing_when_a_group_is_restored_twice() {
     let directory = TempDir::new().unwrap();
     let backup = directory.path().join("backup");
     let hosts = Hosts::start(1, |config| config);
@@ -226,11 +226,11 @@ fn a_larger_gap_keeps_the_indexes_increasing_when_a_group_is_restored_twice() {
         ledger.admin().backup_to(Vec::new()).wait().unwrap().1.index
     };
     let first = restore_and_write(GroupConfig::new("a").restore(&backup));
-    let second =
-        restore_and_write(GroupConfig::new("a").restore_with_gap(&backup, 2 * DEFAULT_GAP));
+    let second = restore_and_write(GroupConfig::new("a").restore(&backup));
+    let third = restore_and_write(GroupConfig::new("a").restore_with_gap(&backup, 1 << 55));
 
-    assert!(first.0 < 2 * DEFAULT_GAP, "{first}");
-    assert!(second.0 > 2 * DEFAULT_GAP, "{second}");
+    assert!(second.0 > first.0 + 1_000, "{second} follows {first}");
+    assert!(third.0 > 1 << 55, "{third}");
 }
 
 #[test]

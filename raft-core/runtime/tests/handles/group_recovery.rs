@@ -14,6 +14,7 @@ use raft_core::{Entries, GroupId, LogIndex, rsm::Serde};
 use raft_runtime::{
     Error, GroupConfig, GroupMachine, Handle, Maintenance, NodeId, Recovery, Result,
     store::{Files, OpenStore, Opening, Store, StoreError, Update},
+    transport::InProcess,
 };
 use tempfile::TempDir;
 
@@ -97,7 +98,14 @@ fn a_needless_recovery_leaves_the_newer_data_of_the_majority_on_disk() {
     hosts.stop(1);
     assert_eq!(add(&old, 10), 11);
 
-    recover(&hosts, &[1]).unwrap();
+    let declined = recover(&hosts, &[1]).unwrap_err().to_string();
+    assert!(declined.contains("the group `a` still serves"), "{declined}");
+    let all = Maintenance::new().recover_groups(&[hosts.data(1)], machine).unwrap_err();
+    assert!(all.to_string().contains("while hosts are running"), "{all}");
+
+    // This transport reaches none of the hosts, as during a partition.
+    let cut_off = Maintenance::new().group("a").transport(InProcess::new());
+    cut_off.recover(&[hosts.data(1)], Serde(Ledger::default())).unwrap();
     hosts.run(1);
     assert!(stop_reason(&old).contains("given up"));
 
@@ -112,6 +120,16 @@ fn a_needless_recovery_leaves_the_newer_data_of_the_majority_on_disk() {
     Maintenance::new().group("a").backup(hosts.data(2), &file, Serde(Ledger::default())).unwrap();
     let other = Hosts::start(1, with_snapshots);
     assert_eq!(add(&other.ledger(1, GroupConfig::new("a").restore(file)), 0), 11);
+}
+
+#[test]
+fn replicas_that_running_hosts_have_not_opened_are_not_lost() {
+    let mut hosts = stopped(3);
+    (2..=3).for_each(|id| hosts.run(id));
+    hosts.until(|| hosts.info("a").unavailable == [NodeId(1)]);
+
+    let declined = recover(&hosts, &[1]).unwrap_err().to_string();
+    assert!(declined.contains("still has a majority"), "{declined}");
 }
 
 #[test]

@@ -63,6 +63,9 @@ fn a_survivor_becomes_a_cluster_that_stops_the_lost_members() {
     let term = cluster.server(3).leadership().wait().unwrap().term();
     assert!(term.0 > recovery.kept.term.0 + DEFAULT_GAP);
 
+    let second = maintenance.recover(&[cluster.data(2)], machine()).unwrap_err();
+    assert!(second.to_string().contains("already been recovered"), "{second}");
+
     cluster.run(2);
     let error = cluster.server(2).stopped().wait().unwrap_err().to_string();
     assert!(error.contains("a recovery has replaced this cluster"), "{error}");
@@ -79,6 +82,84 @@ fn a_survivor_becomes_a_cluster_that_stops_the_lost_members() {
     cluster.run(1);
     let error = cluster.server(1).stopped().wait().unwrap_err().to_string();
     assert!(error.contains("n2 reports that a recovery"), "{error}");
+}
+
+#[test]
+fn a_recovery_declines_while_the_running_members_complete_a_majority() {
+    let mut cluster = Cluster::ledger(3);
+    cluster.server(3).write(Command::Add(1)).wait().unwrap();
+    cluster.stop(3).unwrap();
+    cluster.server(1).write(Command::Add(1)).wait().unwrap();
+    let dirs = [cluster.data(3)];
+    let before = contents(&dirs[0]);
+
+    let serving = Maintenance::new().recover(&dirs, machine()).unwrap_err().to_string();
+    assert!(serving.contains("still serves") && serving.contains(&cluster.address(1)), "{serving}");
+
+    cluster.stop(2).unwrap();
+    cluster.await_health(1, Health::NoLeader);
+    let needless = || Maintenance::new().plan_recovery(&dirs).unwrap_err().to_string();
+    cluster.until(|| needless().contains("still has a majority"));
+    assert_eq!(contents(&dirs[0]), before);
+
+    // A server that has lost its disk does not count.
+    cluster.stop(1).unwrap();
+    fs::remove_dir_all(cluster.data(1)).unwrap();
+    cluster.run(1);
+    assert!(Maintenance::new().recover(&dirs, machine()).unwrap().is_done);
+}
+
+#[test]
+fn a_backup_replaces_only_an_older_one_of_the_same_cluster() {
+    let mut cluster = Cluster::ledger(3);
+    let file = cluster.path("backup");
+    cluster.server(3).write(Command::Add(1)).wait().unwrap();
+    cluster.stop(3).unwrap();
+    Maintenance::new().backup(cluster.data(3), &file, machine()).unwrap();
+    cluster.server(1).admin().backup(&file).wait().unwrap();
+    let good = fs::read(&file).unwrap();
+
+    let stale = Maintenance::new().backup(cluster.data(3), &file, machine()).unwrap_err();
+    assert!(stale.to_string().contains("it is newer"), "{stale}");
+
+    let mut other = Cluster::ledger(1);
+    let online = other.server(1).admin().backup(&file).wait().unwrap_err();
+    other.stop(1).unwrap();
+    let offline = Maintenance::new().backup(other.data(1), &file, machine()).unwrap_err();
+    for error in [online, offline] {
+        assert!(error.to_string().contains("another cluster"), "{error}");
+    }
+    assert_eq!(fs::read(&file).unwrap(), good);
+
+    fs::write(&file, "notes").unwrap();
+    let foreign = cluster.server(1).admin().backup(&file).wait().unwrap_err();
+    assert!(foreign.to_string().contains("not a backup"), "{foreign}");
+    fs::write(&file, "").unwrap();
+    cluster.server(1).admin().backup(&file).wait().unwrap();
+}
+
+#[test]
+fn each_restore_of_one_backup_continues_above_the_earlier_ones() {
+    let old = stopped_cluster();
+    let file = old.path("backup");
+    Maintenance::new().backup(old.data(3), &file, machine()).unwrap();
+
+    let restore = || {
+        let mut cluster = Cluster::<Ledger>::stopped(3, raft_runtime::start);
+        for id in 1..=3 {
+            Maintenance::new().restore(&file, cluster.data(id)).unwrap();
+            cluster.run(id);
+        }
+        assert_eq!(cluster.server(1).write(Command::Add(1)).wait().unwrap(), 8);
+        (1..=3).for_each(|id| cluster.await_health(id, Health::Ready));
+
+        let term = cluster.server(1).leadership().wait().unwrap().term();
+        (term.0, cluster.server(1).admin().backup_to(Vec::new()).wait().unwrap().1.index.0)
+    };
+    let first = restore();
+    let second = restore();
+    assert!(second.0 > first.0 + 1_000 && second.1 > first.1 + 1_000, "{first:?}, {second:?}");
+    assert!(second.1 < 1 << 53, "a JSON number must hold the index");
 }
 
 #[test]

@@ -4,7 +4,11 @@ use std::process::Command;
 
 use raft_runtime::{Runtime, start};
 
-use crate::{Queue, enqueue, processes::executable, single};
+use crate::{
+    Queue, enqueue,
+    processes::{executable, free_addresses},
+    single,
+};
 
 /// Runs a command of an example in an empty directory, and checks its exit code and output.
 #[track_caller]
@@ -46,6 +50,27 @@ fn a_program_with_one_group_has_the_commands() {
 }
 
 #[test]
+fn a_status_accounts_for_every_address() {
+    let servers = [(); 2].map(|()| start(single(), Queue::default()).unwrap());
+    for server in &servers {
+        server.write(enqueue("a")).wait().unwrap();
+    }
+    let [own, foreign] = servers.each_ref().map(|server| server.address().unwrap());
+    let alias = own.replace("127.0.0.1", "localhost");
+    let [closed] = free_addresses();
+
+    let all = [own, foreign, &alias, &closed].join(",");
+    for (line, expected) in [
+        ("status", format!("{foreign}  not usable: the other side belongs to a cluster")),
+        ("status", format!("{alias}  another address of n1")),
+        ("status", format!("{closed}  not usable")),
+        ("status --json", format!(r#""address":"{closed}","id":null"#)),
+    ] {
+        assert_prints("queue", &all, line, 0, &expected);
+    }
+}
+
+#[test]
 fn a_program_with_named_groups_has_the_commands() {
     let host = Runtime::start(single()).unwrap();
     host.group("jobs", Queue::default()).unwrap().write(enqueue("a")).wait().unwrap();
@@ -55,6 +80,7 @@ fn a_program_with_named_groups_has_the_commands() {
         ("members --group jobs", 0, "n1 voter"),
         ("backup file --group jobs", 0, "bytes in file"),
         ("backup file", 0, "bytes in file"),
+        ("status --timeout 5M", 2, "m (minutes)"),
         ("raise-version", 0, "highest version"),
         ("delete-group jbos", 1, "there is no group"),
         ("delete-group jobs", 0, "is deleted"),

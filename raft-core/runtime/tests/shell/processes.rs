@@ -175,7 +175,7 @@ fn every_application_has_the_maintenance_subcommands() {
     run("verify saved", "is intact").unwrap();
     run("verify old/FORMAT", "not a backup").unwrap_err();
     run("recover old", "majority").unwrap_err();
-    run("--data new restore saved --gap 7", "a gap of 7").unwrap();
+    run("--data new restore saved --gap 7", "restored the data").unwrap();
     assert_eq!(serve("new"), 2);
 }
 
@@ -263,6 +263,20 @@ fn silent_connections_leave_room_for_files_and_other_connections() {
     assert!(silent.iter().any(is_open), "the new connection had to wait for all silent ones");
     assert!(!server.output().contains("os error"), "the server ran out of descriptors");
     server.stop(Signal::TERM);
+}
+
+#[test]
+fn a_limit_on_the_size_of_files_is_an_error_and_no_signal() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut server = Server::start(directory.path(), "n1", "--data n1 --listen 127.0.0.1:0");
+    server.waiting();
+    server.stop(Signal::TERM);
+
+    let mut command = Command::new("sh");
+    command.args(["-c", "ulimit -f 0 && exec \"$0\" backup saved --data n1"]);
+    let output = command.arg(executable("queue")).current_dir(&directory).output().unwrap();
+    let text = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.code() == Some(1) && text.contains("saved"), "{}: {text}", output.status);
 }
 
 #[test]

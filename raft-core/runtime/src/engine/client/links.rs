@@ -471,7 +471,9 @@ impl Links {
             (_, Err(failure)) => Probed::Absent(failure.to_string()),
             (Ok(id), Ok(())) => {
                 let advertised = theirs.hello.book.get(&id).cloned();
-                Probed::Server { id, advertised, cluster: theirs.cluster_id() }
+                let replaced = theirs.extension.iter().flat_map(|extension| &extension.replaced);
+                let replaced = replaced.map(|replaced| replaced.cluster).collect();
+                Probed::Server { id, advertised, cluster: theirs.cluster_id(), replaced }
             }
         };
 
@@ -684,7 +686,10 @@ impl Links {
         let Some(target) = self.connections.remove(&connection) else { return };
         if let Target::Probe(reply) = target {
             let probed = match failure.kind {
-                FailureKind::Unauthenticated | FailureKind::Excess => Probed::Denied,
+                // A server with TLS looks like garbage to a client without it.
+                FailureKind::Unauthenticated | FailureKind::Excess | FailureKind::Garbage => {
+                    Probed::Denied
+                }
                 _ => Probed::Absent,
             };
             complete(reply, Ok(probed(failure.to_string())));

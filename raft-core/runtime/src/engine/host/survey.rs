@@ -161,7 +161,7 @@ impl Survey<'_> {
         let names = list_names(harmed.iter().map(|row| row.name.as_str()));
         Some(if is_running {
             format!(
-                "{host} is a member of the groups {names}; call `Runtime::drain` first, or stop it if \
+                "{host} is a member of the groups {names}; drain it first, or stop it if \
                  it is to be replaced"
             )
         } else {

@@ -312,12 +312,16 @@ impl Connection {
                 && (self.input.starts_with(b"GET ") || self.input.starts_with(b"HEAD "))
             {
                 return self.http_request();
+            } else if let [0x15 | 0x16, 3, ..] = self.input[..] {
+                // This starts a TLS handshake, or an alert, which is shorter than the preface.
+                return Err(Failure::garbage(
+                    "the other side uses TLS; pass a certificate with --certs",
+                ));
             } else if self.input.len() < PREFACE.len() {
                 return Ok(None);
             } else if !self.input.starts_with(PREFACE) {
                 return Err(Failure::garbage(
-                    "the other side uses another protocol; check the address, and whether both \
-                     sides use certificates",
+                    "the other side uses another protocol; check the address",
                 ));
             }
             self.input.advance(PREFACE.len());
