@@ -197,7 +197,7 @@ impl ReplayNode {
 
         let reason = format!(
             "the log reaches index {index}, but a run can be checked and explained only up to index \
-             {INDEX_MAX}; restore a cluster with a smaller --gap if you need that"
+             {INDEX_MAX}, which a restored or recovered cluster exceeds"
         );
         Err(malformed(&self.recording.parts[self.part_index].path, &reason))
     }

@@ -51,5 +51,5 @@ fn a_restored_cluster_is_replayed_without_memory_for_its_gap() {
 
     let import = run("import");
     assert_eq!(import.code, Some(2), "{import:?}");
-    assert!(import.err.contains("smaller --gap"), "{import:?}");
+    assert!(import.err.contains("restored or recovered"), "{import:?}");
 }

@@ -10,8 +10,7 @@ use jiff::{civil::date, fmt::friendly::SpanParser};
 /// Returns advice if `text` is no such duration or could be misread. For example, `5M` may mean
 /// minutes or months, and `1,500s` has either a decimal comma or a separator of thousands.
 pub fn parse_duration(text: &str) -> Result<Duration, &'static str> {
-    const ADVICE: &str =
-        "use a number with one of the units ms, s, m (minutes), h and d, as in 90s";
+    const ADVICE: &str = "time unit needed: use ms, s, m (minutes), h or d, as in 90s";
 
     let span = SpanParser::new().parse_span(text.trim()).or(Err(ADVICE))?;
     if span.get_months() != 0 || text.contains(',') {

@@ -162,7 +162,13 @@ impl Console {
     /// Prints a line for each member, each other server, and each other address that was given. Returns
     /// whether there is a leader. The legend goes to standard error, so that scripts see only these lines.
     pub(super) fn status(&self) -> Result<bool> {
-        let Survey { has_leader, rows, others } = self.survey()?;
+        let mut survey = self.survey()?;
+        // The first address may be that of a new server, and only the others lead to the cluster.
+        if !survey.has_leader && survey.others.iter().any(|other| other.id.is_some()) {
+            survey = self.survey()?;
+        }
+
+        let Survey { has_leader, rows, others } = survey;
         if self.prints_json {
             let leader = if has_leader { rows.first().map(|row| row.id.0) } else { None };
             let servers: Vec<_> = rows.iter().map(Row::json).collect();

@@ -105,6 +105,7 @@ fn a_backup_of_the_other_kind_does_not_start_a_server() {
     let error = raft_runtime::start(hosts.config(1), Ledger::default()).unwrap_err();
     assert!(error.to_string().contains("the named groups of a `Runtime`"), "{error}");
 
+    let backup = directory.path().join("single");
     let source = Hosts::start(1, |config| config);
     source.ledger(1, "a").admin().backup(&backup).wait().unwrap();
     let hosts = Hosts::stopped(1, |config| config);

@@ -54,6 +54,12 @@ fn recover(hosts: &Hosts, survivors: &[u64]) -> Result<Recovery> {
     Maintenance::new().group("a").recover(&dirs, Serde(Ledger::default()))
 }
 
+/// Recovers the group with a transport that reaches none of the hosts, as during a partition.
+fn recover_cut_off(hosts: &Hosts, survivor: u64) {
+    let cut_off = Maintenance::new().group("a").transport(InProcess::new());
+    cut_off.recover(&[hosts.data(survivor)], Serde(Ledger::default())).unwrap();
+}
+
 fn is_unavailable(ledger: &Handle<Ledger>) -> bool {
     ledger.read(Query::Total).timeout(4 * SHORT_TIMEOUT).wait().is_err()
 }
@@ -103,9 +109,7 @@ fn a_needless_recovery_leaves_the_newer_data_of_the_majority_on_disk() {
     let all = Maintenance::new().recover_groups(&[hosts.data(1)], machine).unwrap_err();
     assert!(all.to_string().contains("while hosts are running"), "{all}");
 
-    // This transport reaches none of the hosts, as during a partition.
-    let cut_off = Maintenance::new().group("a").transport(InProcess::new());
-    cut_off.recover(&[hosts.data(1)], Serde(Ledger::default())).unwrap();
+    recover_cut_off(&hosts, 1);
     hosts.run(1);
     assert!(stop_reason(&old).contains("given up"));
 
@@ -125,10 +129,10 @@ fn a_needless_recovery_leaves_the_newer_data_of_the_majority_on_disk() {
 #[test]
 fn replicas_that_running_hosts_have_not_opened_are_not_lost() {
     let mut hosts = stopped(3);
-    (2..=3).for_each(|id| hosts.run(id));
-    hosts.until(|| hosts.info("a").unavailable == [NodeId(1)]);
+    (1..=2).for_each(|id| hosts.run(id));
+    hosts.until(|| hosts.info("a").unavailable == [NodeId(3)]);
 
-    let declined = recover(&hosts, &[1]).unwrap_err().to_string();
+    let declined = recover(&hosts, &[3]).unwrap_err().to_string();
     assert!(declined.contains("still has a majority"), "{declined}");
 }
 
@@ -159,7 +163,7 @@ fn a_recovered_leftover_does_not_displace_the_next_generation() {
     let live = create(&hosts, "a", &[1, 2]).remove(0);
     add(&live, 10);
 
-    recover(&hosts, &[3]).unwrap();
+    recover_cut_off(&hosts, 3);
     hosts.run(3);
     hosts.until(|| hosts.groups(3).is_empty());
     assert_eq!(add(&live, 1), 12);

@@ -156,6 +156,9 @@ fn each_named_group_of_a_stopped_host_is_backed_up() {
     of("on disk").backup(&dir, &file, OnDisk::new(cluster.disk(1).open())).unwrap();
     assert_eq!(restored_total(&cluster), count);
 
+    let other = of("in memory").backup(&dir, &file, Kv::default()).unwrap_err();
+    assert!(other.to_string().contains("another cluster or group"), "{other}");
+    std::fs::remove_file(&file).unwrap();
     of("in memory").backup(&dir, &file, Kv::default()).unwrap();
     assert_eq!(restored_keys(&cluster), KvAnswer::Count(count));
 

@@ -65,7 +65,7 @@ impl Context<'_> {
     }
 
     /// Describes the most likely reason why a request has not completed.
-    fn diagnosis(&self) -> String {
+    pub(super) fn diagnosis(&self) -> String {
         if !self.links.is_connected() {
             return self.links.diagnosis();
         }

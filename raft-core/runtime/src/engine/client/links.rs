@@ -82,7 +82,7 @@ enum Target {
     Server(NodeId),
     /// The address that a search has dialed. Only the handshake reveals its server.
     Search(String),
-    /// An address whose server the client only reports, and does not use.
+    /// An address that is dialed only to report what runs there.
     Probe(Reply<Probed>),
 }
 
@@ -470,6 +470,14 @@ impl Links {
             (Err(stranger), _) => Probed::Absent(stranger.to_string()),
             (_, Err(failure)) => Probed::Absent(failure.to_string()),
             (Ok(id), Ok(())) => {
+                // So far, the client has reached only servers that belong to no cluster.
+                if self.is_connected()
+                    && self.cluster_id().is_none()
+                    && theirs.cluster_id().is_some()
+                {
+                    self.adopt(theirs);
+                }
+
                 let advertised = theirs.hello.book.get(&id).cloned();
                 let replaced = theirs.extension.iter().flat_map(|extension| &extension.replaced);
                 let replaced = replaced.map(|replaced| replaced.cluster).collect();

@@ -150,9 +150,7 @@ impl<M: Machine<Command: Clone, Query: Clone>, T> Sessionless<M, T> {
             let was_sent = self.client.cancel(call) != Some(false);
             if let Some(InFlight { effect, reply, .. }) = self.in_flight.remove(&call) {
                 let error = match effect {
-                    Effect::Possible if was_sent => {
-                        Error::Unknown("the request has not completed in time".into())
-                    }
+                    Effect::Possible if was_sent => Error::Unknown(context.diagnosis()),
                     _ => context.timed_out(),
                 };
                 complete(reply, Err(error));

@@ -305,6 +305,11 @@ impl Connection {
         self.progress_at = now;
     }
 
+    /// Returns whether the input starts with a TLS alert or handshake. An alert is shorter than the preface.
+    pub(super) fn has_met_tls(&self) -> bool {
+        self.phase == Phase::Preface && matches!(self.input[..], [0x15 | 0x16, 3, ..])
+    }
+
     /// Returns the next complete item of the input, if there is one.
     pub(super) fn next(&mut self, frame_bytes_max: usize) -> Result<Option<Incoming>, Failure> {
         if self.phase == Phase::Preface {
@@ -312,8 +317,7 @@ impl Connection {
                 && (self.input.starts_with(b"GET ") || self.input.starts_with(b"HEAD "))
             {
                 return self.http_request();
-            } else if let [0x15 | 0x16, 3, ..] = self.input[..] {
-                // This starts a TLS handshake, or an alert, which is shorter than the preface.
+            } else if self.has_met_tls() {
                 return Err(Failure::garbage(
                     "the other side uses TLS; pass a certificate with --certs",
                 ));

@@ -213,6 +213,12 @@ impl Network {
             let incoming = match connection.next(self.frame_bytes_max) {
                 Ok(Some(incoming)) => incoming,
                 Ok(None) => break,
+                // Without any reply, the other side could not tell this server from one that is down.
+                Err(failure) if connection.has_met_tls() => {
+                    self.send(now, id, PREFACE);
+                    self.finish(now, id, failure);
+                    return None;
+                }
                 Err(failure) => {
                     self.close(id, failure);
                     return None;
