@@ -4,10 +4,10 @@ use std::{env, ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand, error::ErrorKind};
 
-use crate::{Error, LogFormat, LogLevel, Result, store::Files, transport::LocalUsers};
 use super::{
     ClientCommand, Config, client_task::ClientFlags, parse_duration, parse_node_id, tasks::Task,
 };
+use crate::{Error, LogFormat, LogLevel, Result, store::Files, transport::LocalUsers};
 
 const ABOUT: &str = "Runs one server of a Raft cluster";
 

@@ -13,6 +13,7 @@ use crate::{
         command::Command,
         messages::{EngineRequest, Operation, OperationReply},
         port::Port,
+        status::Probed,
     },
 };
 
@@ -90,13 +91,11 @@ impl Admin {
     }
 
     /// Reports what runs at each address of this client's configuration, other than the `known` ones.
-    #[cfg(feature = "io")]
-    pub(crate) fn probe_seeds(
-        &self,
-        known: Vec<String>,
-    ) -> Call<Vec<(String, crate::request::status::Probed)>> {
-        use crate::request::status::Probed;
-
+    #[cfg_attr(
+        not(feature = "io"),
+        allow(dead_code, reason = "only the operator's commands probe")
+    )]
+    pub(crate) fn probe_seeds(&self, known: Vec<String>) -> Call<Vec<(String, Probed)>> {
         self.call(|admin, deadline| async move {
             let port = &admin.port;
             let mut seeds = port.submit(Effect::None, EngineRequest::Seeds).await?;

@@ -50,6 +50,8 @@ pub(super) struct BackupFile<'a> {
     /// The label that the backups of stopped servers get.
     pub(super) label: u64,
     directory: OsFs,
+    /// The contents of `path` before the backup began.
+    earlier: Contents,
 }
 
 impl<'a> BackupFile<'a> {
@@ -59,17 +61,25 @@ impl<'a> BackupFile<'a> {
             let error = io::Error::other("it exists and is not a regular file; name another path");
             return Err(Error::io(format!("write {}", path.display()), error));
         }
-        read_earlier(path)?;
+        let earlier = read_earlier(path)?;
 
         let file = tempfile::Builder::new().prefix(".backup-").tempfile_in(Self::directory(path));
         let file = file.map_err(|error| Self::cannot_write(path, error))?;
-        Ok(Self { path, file, label: 0, directory: OsFs::new(Self::directory(path))? })
+        Ok(Self { path, file, label: 0, directory: OsFs::new(Self::directory(path))?, earlier })
     }
 
     pub(super) fn commit(self, source: Source) -> Result<()> {
         let old = read_earlier(self.path)?;
-        if let Some(reason) = objection(&old, &read_metadata(self.file.path())?, source) {
-            return Err(kept(self.path, &reason));
+        let new = read_metadata(self.file.path())?;
+        if let Some(reason) = objection(&old, &new, source) {
+            // A concurrent backup that has overtaken this one has all its writes.
+            let is_overtaken =
+                old != self.earlier && objection(&new, &old, Source::Stopped).is_none();
+            return if is_overtaken && !new.is_empty() {
+                Ok(())
+            } else {
+                Err(kept(self.path, &reason))
+            };
         }
 
         let cannot_write = |error| Self::cannot_write(self.path, error);

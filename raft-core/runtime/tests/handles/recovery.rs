@@ -153,7 +153,8 @@ fn each_restore_of_one_backup_continues_above_the_earlier_ones() {
         assert_eq!(cluster.server(1).write(Command::Add(1)).wait().unwrap(), 8);
         (1..=3).for_each(|id| cluster.await_health(id, Health::Ready));
 
-        let term = cluster.server(1).leadership().wait().unwrap().term();
+        let term =
+            cluster.server(1).admin().status().wait().unwrap().remove(0).status.unwrap().term;
         (term.0, cluster.server(1).admin().backup_to(Vec::new()).wait().unwrap().1.index.0)
     };
     let first = restore();
