@@ -197,6 +197,7 @@ pub(super) fn is_full(error: &io::Error) -> bool {
 
 fn advice(error: &io::Error) -> &'static str {
     match error.kind() {
+        io::ErrorKind::FileTooLarge => "raise the limit on the size of a file, such as `ulimit -f`",
         _ if is_full(error) => "free some disk space",
         io::ErrorKind::PermissionDenied => "check the owner and the permissions",
         io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => "check the path",

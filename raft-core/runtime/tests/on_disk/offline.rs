@@ -158,7 +158,7 @@ fn each_named_group_of_a_stopped_host_is_backed_up() {
 
     let other = of("in memory").backup(&dir, &file, Kv::default()).unwrap_err();
     assert!(other.to_string().contains("another cluster or group"), "{other}");
-    std::fs::remove_file(&file).unwrap();
+    fs::remove_file(&file).unwrap();
     of("in memory").backup(&dir, &file, Kv::default()).unwrap();
     assert_eq!(restored_keys(&cluster), KvAnswer::Count(count));
 
