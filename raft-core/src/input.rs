@@ -169,6 +169,12 @@ pub enum Input {
     /// only delay an election. On a leader, first report each member that was not running with
     /// [`Input::Unreachable`].
     Resume(crate::Instant),
+    /// Compacts the log up to this index, including the entries that
+    /// [`Options::snapshot_keep_entries`](crate::Options::snapshot_keep_entries) would keep.
+    ///
+    /// The node still keeps the entries that no durable snapshot covers, and a leader keeps those
+    /// that a lagging member needs. The node does not remember the request.
+    Compact(LogIndex),
 }
 
 /// A bit set of the parts of a node's visible state that a step may have changed. Observers can use

@@ -310,6 +310,7 @@ impl Node {
             Input::Shutdown => self.halt(HaltReason::Shutdown),
             Input::RaiseStamp(stamp) => self.on_raise_stamp(stamp),
             Input::Resume(alive_at) => self.on_resume(alive_at),
+            Input::Compact(index) => self.compact_below_snapshot(index),
         }
 
         self.fast &= is_replication;

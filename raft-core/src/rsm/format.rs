@@ -91,6 +91,15 @@ pub trait Format: Machine + Sized {
         None
     }
 
+    /// Returns about how many bytes [`Format::capture`] would yield, if that is quick to tell. Commands
+    /// wait for this call.
+    ///
+    /// `raft-runtime` uses the result to replace a large snapshot soon after the state has shrunk. With
+    /// the default, `None`, it replaces that snapshot only because of its age.
+    fn size_hint(&self) -> Option<u64> {
+        None
+    }
+
     /// Replaces the state with the serialized `state`, which is in the format of application
     /// version `version`. That is at most this code's [`Machine::VERSION`].
     ///

@@ -19,6 +19,9 @@ use super::{
     watch::Scope,
 };
 
+/// The size up to which a state is measured. Commands wait for that, so it must be quick.
+const MEASURED_BYTES_MAX: usize = 4 << 20;
+
 /// Wraps a state machine whose command, reply and state implement `Serialize` and `Deserialize`,
 /// and encodes them as its [`Machine::ENCODING`] specifies.
 ///
@@ -157,6 +160,10 @@ where
         // This code must be able to start from the snapshot too, with the same state.
         let converted = read_older::<M>(version, syntax, &state)?;
         (value_digest(&converted) == value_digest(&self.0)).then(|| once(state.into()))
+    }
+
+    fn size_hint(&self) -> Option<u64> {
+        Syntax::cbor_size(&self.0, MEASURED_BYTES_MAX)
     }
 
     fn state_digest(&self) -> Result<StateDigest<Self::Capture>, FormatError> {

@@ -20,6 +20,7 @@ mod matrix;
 mod owners;
 mod recovery;
 mod removals;
+mod shrinking;
 mod timers;
 mod upgrades;
 mod upkeep;

@@ -84,12 +84,13 @@ impl Node {
     #[inline]
     pub(crate) fn compact_if_due(&mut self) {
         if self.snapshots.newest.is_some() {
-            self.compact_below_snapshot();
+            self.compact_below_snapshot(LogIndex::ZERO);
         }
     }
 
+    /// Compacts the log, and keeps no window of entries up to `unwanted`.
     #[inline(never)]
-    fn compact_below_snapshot(&mut self) {
+    pub(crate) fn compact_below_snapshot(&mut self, unwanted: LogIndex) {
         let base = self.log.base().index;
         if self.snapshots.newest_index().min(self.machine.applied) <= base {
             return;
@@ -102,13 +103,14 @@ impl Node {
         let is_leader = self.role() == Role::Leader;
         let snapshots = &self.snapshots;
         let options = &self.options;
+        let window = snapshots.sizes.above(snapshots.sizes.newest(), self.kept_bytes_max());
         let inputs = CompactionInputs {
             snapshot: snapshots.newest_index(),
             applied: self.machine.applied,
             last: self.log.last_index(),
             lowest_match: is_leader.then(|| matched(self)),
             transfers: if is_leader { self.retained_for_transfers() } else { None },
-            window: snapshots.sizes.above(snapshots.sizes.newest(), self.kept_bytes_max()),
+            window: window.max(unwanted),
             bound: snapshots.sizes.above(snapshots.handed_out.bytes, options.retained_bytes_max),
             share: snapshots.sizes.above(snapshots.handed_out.bytes, self.retention_share()),
             is_nearly_full: self.term_index_needs_snapshot() || self.capacity != Capacity::All,

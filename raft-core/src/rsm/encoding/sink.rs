@@ -12,6 +12,30 @@ pub(super) trait Sink {
     fn put_byte(&mut self, byte: u8) {
         self.put(&[byte]);
     }
+
+    /// Returns whether `bytes` more are too many, so that the encoder may give up.
+    #[inline]
+    fn lacks_room_for(&self, _bytes: usize) -> bool {
+        false
+    }
+}
+
+/// Counts the bytes, and lets the encoder give up beyond `bytes_max`.
+pub(super) struct Counter {
+    pub(super) bytes: usize,
+    pub(super) bytes_max: usize,
+}
+
+impl Sink for Counter {
+    #[inline]
+    fn put(&mut self, bytes: &[u8]) {
+        self.bytes = self.bytes.saturating_add(bytes.len());
+    }
+
+    #[inline]
+    fn lacks_room_for(&self, bytes: usize) -> bool {
+        self.bytes.saturating_add(bytes) > self.bytes_max
+    }
 }
 
 impl Sink for Vec<u8> {

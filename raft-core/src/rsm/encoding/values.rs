@@ -8,7 +8,7 @@ use super::{
     Encoding, Syntax,
     cbor::{self, Form},
     compact,
-    sink::{Matcher, Sink},
+    sink::{Counter, Matcher, Sink},
 };
 use crate::rsm::{
     FormatError,
@@ -65,6 +65,13 @@ impl Syntax {
         let mut bytes = Vec::new();
         self.write(Role::State, state, &mut bytes)?;
         Ok(bytes)
+    }
+
+    /// Returns the size of `state` in CBOR. Gives up after about `bytes_max`, which bounds the time.
+    pub(in crate::rsm) fn cbor_size(state: &impl Serialize, bytes_max: usize) -> Option<u64> {
+        let mut counter = Counter { bytes: 0, bytes_max };
+        Self::Cbor.write_to(Role::State, state, &mut counter).ok()?;
+        Some(counter.bytes as u64)
     }
 
     /// Appends the encoding of `value` to `out`. After an error, `out` has a part of it.

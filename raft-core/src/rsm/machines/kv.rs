@@ -19,6 +19,8 @@ use crate::rsm::{
 
 const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0100_0000_01b3;
+/// The approximate size of an item in a snapshot, apart from its key, value and attributes.
+const ITEM_BYTES: u64 = 24;
 
 /// A key-value state machine with versioned values, compare-and-swap, transactions, range queries
 /// and ephemeral keys.
@@ -72,6 +74,13 @@ impl Kv {
     #[must_use]
     pub fn get(&self, key: &Bytes) -> Option<&Item> {
         self.items.get(key)
+    }
+
+    /// Replaces the [`Item::version`] of `key`, if the key exists.
+    pub fn set_version(&mut self, key: &Bytes, version: u64) {
+        if let Some(item) = self.items.get_mut(key) {
+            item.version = version;
+        }
     }
 
     /// Iterates over the keys from `from` onwards, in ascending order.
@@ -370,6 +379,10 @@ impl Format for Kv {
 
     fn capture(&self) -> Result<Self::Capture, FormatError> {
         Ok(self.items.capture(self.limits.to_bytes()))
+    }
+
+    fn size_hint(&self) -> Option<u64> {
+        Some(self.data_bytes.saturating_add(self.key_count().saturating_mul(ITEM_BYTES)))
     }
 
     fn restore(&mut self, _: u32, state: Bytes) -> Result<(), FormatError> {

@@ -349,6 +349,7 @@ pub(super) fn input(input: &Input) -> Result<String, String> {
         Input::AcceptRecovery(_) => "accepted recovery",
         Input::RaiseStamp(_) => "raised timestamp",
         Input::Resume(_) => "resumption",
+        Input::Compact(_) => "compaction",
         Input::Shutdown => "shutdown",
         other => return Err(unknown(other)),
     };

@@ -40,6 +40,8 @@ pub(super) enum Task<F: Format> {
     RecordState,
     /// Encodes the state, on which commands are then tried.
     CopyState,
+    /// Asks for the size of the state, which is quick.
+    Measure,
 }
 
 impl<F: Format> Task<F> {
@@ -47,7 +49,7 @@ impl<F: Format> Task<F> {
     pub(super) fn is_upkeep(&self) -> bool {
         match self {
             Self::Core(MachineTask::Run(job)) => job.comparison().is_some(),
-            Self::ReportCommands(_) => false,
+            Self::ReportCommands(_) | Self::Measure => false,
             _ => true,
         }
     }
@@ -93,6 +95,8 @@ pub(super) struct Progress<F: Format> {
     pub(super) recorded_state: Option<FinalState>,
     /// The result of [`Task::CopyState`].
     pub(super) state_copy: Option<StateCopy>,
+    /// The result of [`Task::Measure`], which is `u64::MAX` for a state of unknown size.
+    pub(super) state_bytes: Option<u64>,
 }
 
 const fn database_error(failure: HostFailure) -> Error {
@@ -139,6 +143,7 @@ impl<F: Format> MachineWorker<F> {
         let mut reload_check = None;
         let mut recorded_state = None;
         let mut state_copy = None;
+        let mut state_bytes = None;
         for task in tasks {
             match task {
                 Task::Snapshot(job, base) if self.expected.is_none() => {
@@ -161,6 +166,10 @@ impl<F: Format> MachineWorker<F> {
                 }
                 Task::RecordState => recorded_state = self.final_state(),
                 Task::CopyState => state_copy = Some(StateCopy::of(self.machine.machine())),
+                Task::Measure => {
+                    let hint = contain(|| self.machine.machine().size_hint());
+                    state_bytes = Some(hint.ok().flatten().unwrap_or(u64::MAX));
+                }
                 Task::CheckReload(id) => {
                     reload_check = Some((id, ReloadCheck::begin(&mut self.machine)?));
                 }
@@ -182,6 +191,7 @@ impl<F: Format> MachineWorker<F> {
             reload_check,
             recorded_state,
             state_copy,
+            state_bytes,
         })
     }
 

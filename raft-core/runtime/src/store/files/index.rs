@@ -44,6 +44,8 @@ pub(super) struct Group {
 pub(super) struct Index {
     pub(super) groups: BTreeMap<GroupId, Group>,
     pub(super) live: LiveBytes,
+    /// The newest segment that records a compaction.
+    pub(super) compacted_in: Option<u64>,
 }
 
 /// The approximate number of bytes that are still needed in each segment.
@@ -97,7 +99,10 @@ impl Index {
             }
             Change::State => group.set_state(Some(location), live),
             Change::Truncate(from) => group.remove(from, LogIndex(u64::MAX), live),
-            Change::Compact(upto) => group.remove(LogIndex::ZERO, upto, live),
+            Change::Compact(upto) => {
+                group.remove(LogIndex::ZERO, upto, live);
+                self.compacted_in = Some(segment);
+            }
             Change::Entries(first, last) => {
                 group.remove(first, last, live);
                 group.append(Span { first, last, location, bytes: end - start }, live);

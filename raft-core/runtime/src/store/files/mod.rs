@@ -74,6 +74,7 @@ impl OpenStore for Files {
             last_read: None,
             save: Save::default(),
             scrub_position: ScrubPosition::start_of(0),
+            compacted_steps: 0,
         }))
     }
 }
@@ -117,6 +118,8 @@ struct Log {
     last_read: Option<Segment>,
     save: Save,
     scrub_position: ScrubPosition,
+    /// The number of steps of the scrub since the newest segment has recorded a compaction.
+    compacted_steps: u32,
 }
 
 impl Log {
@@ -322,6 +325,7 @@ impl Store for Log {
 
     fn scrub(&mut self) -> Result<(), StoreError> {
         self.manifest.scrub(&self.series.dir)?;
-        self.scrub_records()
+        self.scrub_records()?;
+        self.drop_compacted_entries()
     }
 }

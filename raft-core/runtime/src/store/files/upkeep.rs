@@ -11,6 +11,8 @@ use crate::store::{StoreError, dir::unless_busy};
 
 /// The most bytes that one step of the scrub verifies, unless a single record is larger.
 const SCRUB_BYTES: u64 = 256 << 10;
+/// The number of steps of the scrub for which the newest segment may keep compacted entries.
+const COMPACTED_STEPS_MAX: u32 = 60;
 
 /// The record at which the scrub continues.
 #[derive(Clone, Copy)]
@@ -31,7 +33,25 @@ impl Log {
         if self.end < self.segment_bytes {
             return Ok(());
         }
+        self.start_segment()
+    }
 
+    /// Ends a newest segment that has held compacted entries for a minute, so that it can be deleted. A
+    /// quiet log would never fill that segment, and deleted data would stay in it.
+    pub(super) fn drop_compacted_entries(&mut self) -> Result<(), StoreError> {
+        let has_compacted = self.index.compacted_in == Some(self.newest.number);
+        self.compacted_steps = if has_compacted { self.compacted_steps + 1 } else { 0 };
+        if self.compacted_steps < COMPACTED_STEPS_MAX {
+            return Ok(());
+        }
+
+        self.compacted_steps = 0;
+        self.begin_writing()?;
+        self.start_segment()?;
+        self.remove_old_segments()
+    }
+
+    fn start_segment(&mut self) -> Result<(), StoreError> {
         let number = self.newest.number + 1;
         let len = initial_len(self.segment_bytes);
         let Ok(next) = self.series.create(number, self.end, len, Filler::Marked) else {
@@ -152,5 +172,50 @@ impl Log {
             ScrubPosition::start_of(number + 1)
         };
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use raft_core::{Entries, Entry, EntryKind, GroupId, LogIndex, LogPosition, Term};
+
+    use super::COMPACTED_STEPS_MAX;
+    use crate::store::{Files, MemoryFs, OpenStore, Opening, Update, dir::Dir};
+
+    #[test]
+    fn a_compacted_entry_leaves_the_files_of_a_quiet_log_even_after_a_restart() {
+        let dir = Dir(Arc::new(MemoryFs::new()));
+        let open = |is_new| Files.open(&Opening::new(dir.0.clone(), 1, is_new)).unwrap();
+        let is_stored = |text: &str| {
+            let files = dir.list().unwrap().into_iter().map(|name| dir.read(&name).unwrap());
+            files.flatten().any(|bytes| String::from_utf8_lossy(&bytes).contains(text))
+        };
+        let entry = |(index, text): (u64, &'static str)| {
+            let entry =
+                Entry { kind: EntryKind::COMMAND, payload: text.into(), ..Entry::default() };
+            (LogPosition::new(Term(1), LogIndex(index)), entry)
+        };
+
+        let group = GroupId(1);
+        let entries = Entries::collect([(1, "secret"), (2, "needed")].map(entry)).unwrap();
+        let mut store = open(true);
+        store
+            .save(&[Update { state: Some("state".into()), entries, ..Update::new(group) }])
+            .unwrap();
+        store.save(&[Update { compact_to: Some(LogIndex(1)), ..Update::new(group) }]).unwrap();
+        drop(store);
+        assert!(is_stored("secret"));
+
+        let mut store = open(false);
+        (0..COMPACTED_STEPS_MAX).for_each(|_| store.scrub().unwrap());
+        drop(store);
+        assert!(!is_stored("secret"));
+
+        let mut store = open(false);
+        assert_eq!(store.state(group).unwrap().unwrap(), "state");
+        let kept = store.read(group, LogIndex(1), LogIndex(2), u64::MAX).unwrap();
+        assert_eq!(kept, Entries::collect([entry((2, "needed"))]).unwrap());
     }
 }

@@ -385,6 +385,9 @@ impl<S: Sink> Members<'_, '_, S> {
     /// Writes an element of an array, or a key of a map.
     #[inline]
     fn put_member(&mut self, member: &(impl Serialize + ?Sized)) -> Written {
+        if self.writer.out.lacks_room_for(self.writer.held_bytes.len()) {
+            return Err(Invalid);
+        }
         if self.count == 0 && self.writer.form == Form::Second {
             self.put_head()?;
         }

@@ -69,11 +69,15 @@ impl<F: Format + Replicated + Send> Replica<F> {
             reload_check,
             recorded_state,
             state_copy,
+            state_bytes,
         } = progress;
         let election_ns = self.server.node().options().election_max_ns;
         self.tasks.on_finished(now, election_ns.saturating_mul(GRACE_TIMEOUTS));
         if let Some(state) = state_copy {
             self.on_state_copied(state);
+        }
+        if let Some(bytes) = state_bytes {
+            self.snapshots.on_measured(bytes, self.server.node());
         }
         if let Some((id, check)) = reload_check {
             self.comparer.on_reload_check(id, check);

@@ -434,10 +434,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         }
 
         self.tasks.expire_excuse(now);
-        if self.snapshots.take_due(now, self.server.node()) {
-            // The policy repeats a request that has failed.
-            let _ = self.server.step(now, Input::TakeSnapshot);
-        }
+        self.follow_snapshot_policy(now);
 
         self.rules.advance(now, self.server.replica_mut());
         for (tag, request) in requests.drain(..) {

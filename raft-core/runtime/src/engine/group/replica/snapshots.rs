@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use raft_core::{
-    Instant,
+    Input, Instant,
     driver::{Fact, MachineTask},
     rsm::{Event, Format, Job},
 };
@@ -16,12 +16,24 @@ use crate::{
         group::{
             GroupOutput,
             snapshot_builder::{Ending, Stage},
+            snapshot_policy::Due,
             work::Task,
         },
     },
 };
 
 impl<F: Format + Replicated + Send> Replica<F> {
+    pub(super) fn follow_snapshot_policy(&mut self, now: Instant) {
+        let input = match self.snapshots.take_due(now, self.server.node()) {
+            None => return,
+            Some(Due::Measurement) => return self.tasks.push(Task::Measure),
+            Some(Due::Snapshot) => Input::TakeSnapshot,
+            Some(Due::Compaction(index)) => Input::Compact(index),
+        };
+        // The policy repeats a request that has failed.
+        let _ = self.server.step(now, input);
+    }
+
     /// Returns the task that carries out `job`.
     pub(super) fn task_for(&mut self, job: Job<F>) -> Task<F> {
         if let Some(index) = job.skipped() {
