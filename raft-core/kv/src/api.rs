@@ -25,8 +25,8 @@ use crate::{
     machine::{
         Answer, Changes, Entry,
         Extended::{Added, Base},
-        Found, Gap, Keys, Keyspace, Listing, Lookup, Operation, Outcome, Page, Position, Rejection,
-        Reply, Request, Response, Transaction, Usage, usage_query,
+        Found, Gap, Keys, Keyspace, Listing, Lookup, Operation, Outcome, Page, Position, Quota,
+        Rejection, Reply, Request, Response, Transaction, Usage, usage_query,
     },
 };
 
@@ -53,6 +53,8 @@ pub(crate) enum Failure {
     /// The named feature needs version 2.
     NeedsUpgrade(&'static str),
     Gap(Gap),
+    /// The next page of a list cannot be read at the revision of the first.
+    ListExpired,
 }
 
 impl fmt::Display for Failure {
@@ -67,6 +69,10 @@ impl fmt::Display for Failure {
                  then run `kv raise-version`"
             ),
             Self::Gap(gap) => gap.fmt(f),
+            Self::ListExpired => f.write_str(
+                "the server no longer knows the keys as they were at the list's first page; start \
+                 the list again, or list fewer keys",
+            ),
         }
     }
 }
@@ -89,6 +95,15 @@ impl From<Failure> for Trouble {
 
 pub(crate) fn unexpected() -> Failure {
     Error::Unknown("the server sent a reply of the wrong kind".into()).into()
+}
+
+/// Returns whether a request has failed because a server or the cluster has an older version.
+pub(crate) const fn awaits_upgrade(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Rejected(Never::Version { .. } | Never::Unreadable)
+            | Error::Refused(Refusal::NeedsVersion { .. } | Refusal::Malformed)
+    )
 }
 
 /// Parses a time to live, such as `30` (seconds), `30s` or `5m`, and returns its milliseconds.
@@ -151,8 +166,7 @@ impl Api {
         if is_new_code && !self.is_upgraded.load(Relaxed) && !self.has_old_member().await? {
             match self.handle.write(Added(Request::Activate)).await {
                 Ok(_) => self.is_upgraded.store(true, Relaxed),
-                Err(Error::Rejected(Never::Version { .. } | Never::Unreadable))
-                | Err(Error::Refused(Refusal::NeedsVersion { .. } | Refusal::Malformed)) => {}
+                Err(error) if awaits_upgrade(&error) => {}
                 // The caller's own request has not been sent.
                 Err(Error::Unknown(reason)) => return Err(Error::TimedOut(reason).into()),
                 Err(error) => return Err(error.into()),
@@ -183,9 +197,18 @@ impl Api {
         self.probe().await?.ok_or_else(unexpected)
     }
 
-    pub(crate) async fn set_quota(&self, bytes: u64) -> Result<(), Failure> {
+    pub(crate) async fn change_quota(&self, request: Request) -> Result<(), Failure> {
         self.require("the quota").await?;
-        response(self.handle.write(Added(Request::SetQuota(bytes))).await?).map(drop)
+        response(self.handle.write(Added(request)).await?).map(drop)
+    }
+
+    /// Returns the values from which the quota follows. Unlike [`Api::usage`], this writes nothing.
+    pub(crate) async fn quota(&self) -> Result<Quota, Failure> {
+        self.probe().await?.ok_or(Failure::NeedsUpgrade("the quota"))?;
+        match self.handle.read(Added(Lookup::Quota)).await? {
+            Added(Found::Quota(quota)) => Ok(quota),
+            _ => Err(unexpected()),
+        }
     }
 
     /// Returns the position at the end of the store's current revision.
@@ -209,7 +232,24 @@ impl Api {
         page(self.handle.read(query).await?)
     }
 
-    pub(crate) async fn list(&self, listing: Listing) -> Result<Page, Failure> {
+    /// Returns the first page of `listing`. To continue a list, pass the `revision` of its first page.
+    pub(crate) async fn list(
+        &self,
+        listing: Listing,
+        revision: Option<u64>,
+    ) -> Result<Page, Failure> {
+        let Some(revision) = revision else { return self.list_current(listing).await };
+        let page = match self.handle.read(Added(Lookup::ListAt(listing.clone(), revision))).await {
+            Ok(Added(Found::PageAt(page))) => page,
+            Ok(_) => return Err(unexpected()),
+            // A server with the code of version 2 knows only the current revision.
+            Err(error) if awaits_upgrade(&error) => Some(self.list_current(listing).await?),
+            Err(error) => return Err(error.into()),
+        };
+        page.filter(|page| page.revision == Some(revision)).ok_or(Failure::ListExpired)
+    }
+
+    async fn list_current(&self, listing: Listing) -> Result<Page, Failure> {
         if self.has_history().await? {
             return page(self.handle.read(Added(Lookup::List(listing))).await?);
         }

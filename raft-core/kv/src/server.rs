@@ -83,7 +83,8 @@ pub struct Serve {
     /// disk
     #[arg(long, env = "KV_AUTO_JOIN", value_parser = BoolishValueParser::new())]
     auto_join: bool,
-    /// The cluster's first quota, such as 8GiB; `kv quota` changes it later
+    /// The cluster's first quota, such as 8GiB; `kv quota` changes it later [default: a quarter of the
+    /// smallest member's memory, and at most 2GiB]
     #[arg(long, env = "KV_QUOTA", value_name = "SIZE", value_parser = parse_size)]
     quota: Option<u64>,
     /// Stop if the data is corrupt, instead of rebuilding it from the other members
@@ -166,10 +167,8 @@ pub fn serve(serve: Serve, group: &Group) -> Result<(), Trouble> {
             let _reported_by_the_main_thread = server.shutdown().wait();
         }
     })?;
-    if let Some(bytes) = serve.quota {
-        let api = api.clone();
-        thread::Builder::new().spawn(move || quota::follow_flag(&api, bytes))?;
-    }
+    let (quota_api, id, flag) = (api.clone(), NodeId(serve.id()), serve.quota);
+    thread::Builder::new().spawn(move || quota::follow(&quota_api, id, flag))?;
     let Some(port) = port else { return Ok(kv.stopped().wait()?) };
 
     let threads = thread::available_parallelism().map_or(1, usize::from).min(HTTP_THREADS_MAX);

@@ -6,6 +6,7 @@ use raft_core::NodeId;
 use raft_runtime::{AdminCommand, Console, MemberChange};
 
 use super::{Group, Trouble, exit_code};
+use crate::machine::{Extended::Added, Request};
 
 impl Group {
     /// Runs an operator's command. With `json`, the status and the members are printed as JSON.
@@ -13,7 +14,12 @@ impl Group {
         self.with_api(|api| {
             let console = Console::new(api.handle.admin()).certificates(self.certs.is_some());
             let console = console.call_timeout(self.patience()).json(json);
-            Ok(exit_code(console.run(command)?))
+            let is_yes = console.run(command)?;
+            if matches!(command, AdminCommand::RaiseVersion) {
+                // The state machine learns its version from a command, and a quiet cluster has none.
+                let _any_write_does_too = api.handle.write(Added(Request::Activate)).wait();
+            }
+            Ok(exit_code(is_yes))
         })
     }
 

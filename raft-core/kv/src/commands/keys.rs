@@ -3,7 +3,7 @@
 use std::{
     ffi::OsString,
     fs::File,
-    io::{self, IsTerminal, Read, Write},
+    io::{self, IsTerminal, Read, Seek, Write},
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -18,10 +18,14 @@ use crate::{
     api::{Api, VALUE_BYTES_MAX, parse_ttl},
     event_id::EventId,
     json::{self, Conditions},
-    machine::{Keys, Listing, Operation, Outcome, Page, Position, Transaction},
+    machine::{Keys, Listing, Operation, Outcome, Page, Position, Request, Transaction},
     quota,
     settings::parse_size,
 };
+
+/// The size of a list's output beyond which it waits in a temporary file.
+const LIST_MEMORY_BYTES: usize = 64 << 20;
+const LIST_PIECE_BYTES: usize = 64 << 10;
 
 /// The subcommands that use the key space.
 #[derive(clap::Subcommand)]
@@ -120,7 +124,7 @@ pub struct Expectation {
     /// Expect this value
     #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
     value_is: Option<OsString>,
-    /// Expect this version, which counts the writes since the key was created
+    /// Expect this version, which increases with each write and is never repeated
     #[arg(long, value_name = "VERSION")]
     version_is: Option<u64>,
     /// Expect that the key was last written at this revision
@@ -329,17 +333,29 @@ impl Run<'_> {
         let range = Listing::new(prefix, from.map(bytes_of), to.map(bytes_of));
         let mut listing = Listing { limit: limit.unwrap_or(u64::MAX), keys_only, ..range };
 
+        // All pages are read first, so that a slow reader cannot make the list expire.
+        let mut lines = tempfile::spooled_tempfile(LIST_MEMORY_BYTES);
+        let unbuffered = |error| format!("cannot keep the list in a temporary file: {error}");
         self.connected(|api| {
+            let mut revision = None;
             while listing.limit > 0 {
-                let page = block_on(api.list(listing.clone()))?;
-                stream(&self.format_page(&page, keys_only))?;
+                let page = block_on(api.list(listing.clone(), revision))?;
+                lines.write_all(&self.format_page(&page, keys_only)).map_err(unbuffered)?;
 
                 let Some(next) = page.next else { break };
+                revision = page.revision;
                 listing.from = next;
                 listing.limit -= page.entries.len() as u64;
             }
-            Ok(exit_code(true))
-        })
+            Ok(())
+        })?;
+
+        lines.rewind().map_err(unbuffered)?;
+        let mut piece = vec![0; LIST_PIECE_BYTES];
+        while let length @ 1.. = lines.read(&mut piece).map_err(unbuffered)? {
+            stream(&piece[..length])?;
+        }
+        Ok(exit_code(true))
     }
 
     fn format_page(&self, page: &Page, keys_only: bool) -> Vec<u8> {
@@ -364,7 +380,7 @@ impl Run<'_> {
         self.connected(|api| {
             let mut usage = block_on(api.usage())?;
             if let Some(size) = size.map(quota::as_chosen) {
-                block_on(api.set_quota(size))?;
+                block_on(api.change_quota(Request::SetQuota(size)))?;
                 usage.quota_bytes = size;
             }
 

@@ -54,7 +54,9 @@ impl From<Failure> for Problem {
             Failure::NeedsUpgrade(_) => (Status::CONFLICT, "needs_upgrade"),
             Failure::Gap(Gap::Behind(_)) => (Status::GONE, json::TOO_FAR_BEHIND),
             Failure::Gap(Gap::UnknownPosition) => (Status::GONE, json::UNKNOWN_POSITION),
+            Failure::ListExpired => (Status::GONE, "list_expired"),
             Failure::Rejected(reason) => match reason {
+                Rejection::NeedsSession | Rejection::NotALock => (Status::CONFLICT, "locked"),
                 Rejection::KeyTooLarge { .. }
                 | Rejection::ValueTooLarge { .. }
                 | Rejection::TooManyOperations { .. } => (Status::PAYLOAD_TOO_LARGE, "too_large"),
@@ -62,9 +64,9 @@ impl From<Failure> for Problem {
                 Rejection::IdempotencyKeyReused => {
                     (Status::UNPROCESSABLE_ENTITY, "idempotency_key_reused")
                 }
-                Rejection::TooManyIdempotencyKeys
-                | Rejection::TooManyWaiters
-                | Rejection::NeedsSession => (Status::SERVICE_UNAVAILABLE, "overloaded"),
+                Rejection::TooManyIdempotencyKeys | Rejection::TooManyWaiters => {
+                    (Status::SERVICE_UNAVAILABLE, "overloaded")
+                }
             },
         };
         Self::new(status, code, failure.to_string())

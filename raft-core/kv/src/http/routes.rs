@@ -28,9 +28,10 @@ use super::{
     watch::watch,
 };
 use crate::{
-    api::{Api, Failure, OutcomeSource, VALUE_BYTES_MAX, parse_ttl},
+    api::{Api, Failure, OutcomeSource, VALUE_BYTES_MAX, parse_ttl, unexpected},
+    event_id::EventId,
     json::{self, Conditions},
-    machine::{Listing, Operation, Outcome, Transaction},
+    machine::{Listing, Operation, Outcome, Position, Transaction},
 };
 
 type Context = State<Arc<Shared>>;
@@ -163,28 +164,56 @@ async fn read(State(shared): Context, uri: Uri) -> Reply {
     }
 }
 
+/// The place at which a list continues.
+struct PageToken {
+    /// The revision of the first page, with its cluster.
+    start: EventId,
+    key: Bytes,
+}
+
+impl PageToken {
+    fn encode(&self) -> String {
+        PAGE_TOKENS.encode([format!("{} ", self.start).as_bytes(), &self.key].concat())
+    }
+
+    fn parse(bytes: Bytes) -> Option<Self> {
+        let space = bytes.iter().position(|byte| *byte == b' ')?;
+        let start = str::from_utf8(&bytes[..space]).ok()?.parse().ok()?;
+        Some(Self { start, key: bytes.slice(space + 1..) })
+    }
+}
+
 async fn list(State(shared): Context, uri: Uri) -> Reply {
     let parameters =
         Parameters::parse(&uri, &["prefix", "from", "to", "limit", "keys_only", "page"])?;
-    let page_start = parameters.parsed("page", |token| {
+    let token = parameters.parsed("page", |token| {
         PAGE_TOKENS.decode(token).map_err(|_| "use the field `next_page` of the previous response")
     })?;
+    let token = token.filter(|bytes| !bytes.is_empty()).map(|bytes| PageToken::parse(bytes.into()));
+    let token = token.map(|token| token.ok_or(Failure::ListExpired)).transpose()?;
+    let (start, page_start) = token.map(|token| (token.start, token.key)).unzip();
     let limit = parameters.parsed("limit", |text| {
         text.parse().ok().filter(|limit| *limit > 0).ok_or("use a whole number above 0")
     })?;
     let keys_only = parameters.flag("keys_only")?;
 
-    let from = parameters.bytes("from").into_iter().chain(page_start.map(Bytes::from)).max();
+    let from = parameters.bytes("from").into_iter().chain(page_start).max();
     let range =
         Listing::new(parameters.bytes("prefix").unwrap_or_default(), from, parameters.bytes("to"));
     let listing = Listing { limit: limit.unwrap_or(u64::MAX), keys_only, ..range };
-    let page = shared.read(|api| api.list(listing)).await?;
+    let revision = start.map(|start| start.position.revision);
+    let page = shared.read(|api| api.list(listing, revision)).await?;
+    let start = start.or(page.revision.map(|revision| Position::end_of(revision).into()));
+    let start = match shared.api.own_id(start.ok_or_else(unexpected)?).await {
+        Err(Failure::Gap(_)) => return Err(Failure::ListExpired.into()),
+        result => result?,
+    };
 
     let items: Vec<Value> =
         page.entries.iter().map(|entry| json::entry(entry, keys_only)).collect();
     let mut body = json::with_revision(json!({ "items": items }), page.revision);
-    if let Some(next) = page.next {
-        body["next_page"] = PAGE_TOKENS.encode(next).into();
+    if let Some(key) = page.next {
+        body["next_page"] = PageToken { start, key }.encode().into();
     }
     shared.send(JSON, line(&body))
 }

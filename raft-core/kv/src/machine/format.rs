@@ -4,7 +4,7 @@ use std::{collections::HashMap, iter, sync::Arc};
 
 use bytes::Bytes;
 use raft_core::{
-    rsm::{Codec, Format, FormatError, Pages, Pieces, Reader},
+    rsm::{Codec, Format, FormatError, Machine, Pages, Pieces, Reader},
     wire::CursorError,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -16,9 +16,10 @@ use super::{
     history::{Bounds, History, SHARED_BYTES_MIN},
     idempotency::Outcomes,
     locks::Waiters,
+    replaced::Replaced,
 };
 
-/// The first part of a snapshot of version 2.
+/// The first part of a snapshot from version 2 on.
 #[derive(Serialize, Deserialize)]
 struct Head {
     now_ns: u64,
@@ -94,6 +95,38 @@ fn encode_history(events: Vec<(u64, Arc<Event>)>) -> impl Iterator<Item = Bytes>
     })
 }
 
+impl Keyspace {
+    /// Captures the state in the format of `version`, so that servers with older code can load it.
+    fn capture_version(&self, version: u32) -> Result<<Self as Format>::Capture, FormatError> {
+        if version < 2 {
+            return Ok(Box::new(self.kv.capture()?));
+        }
+
+        let history = self.history.as_ref();
+        let fields = Head {
+            now_ns: self.now_ns,
+            quota_bytes: self.quota.stored_bytes,
+            waiters: self.waiters.clone(),
+            history: history.map(|history| (history.bounds, history.events.len() as u64)),
+        };
+        let mut head = Vec::new();
+        write_part(&fields, &mut head);
+        if version >= 3 {
+            write_part(&(&self.deleted_versions, &self.quota.fitting_bytes), &mut head);
+        }
+
+        // Commands wait only for this copy, because the first piece is requested on another thread.
+        let events = history.map(|history| history.events.clone().into());
+        let events = events.into_iter().flat_map(encode_history);
+        let pieces = iter::once(head.into())
+            .chain(events)
+            .chain(self.expiries.by_key.capture(Vec::new()))
+            .chain(self.outcomes.by_key.capture(Vec::new()))
+            .chain(self.kv.capture()?);
+        Ok(Box::new(pieces))
+    }
+}
+
 impl Format for Keyspace {
     type Capture = Box<dyn Iterator<Item = Bytes> + Send>;
 
@@ -118,30 +151,16 @@ impl Format for Keyspace {
     }
 
     fn capture(&self) -> Result<Self::Capture, FormatError> {
-        let history = self.history.as_ref();
-        let fields = Head {
-            now_ns: self.now_ns,
-            quota_bytes: self.quota_bytes,
-            waiters: self.waiters.clone(),
-            history: history.map(|history| (history.bounds, history.events.len() as u64)),
-        };
-        let mut head = Vec::new();
-        write_part(&fields, &mut head);
-
-        // Commands wait only for this copy, because the first piece is requested on another thread.
-        let events = history.map(|history| history.events.clone().into());
-        let events = events.into_iter().flat_map(encode_history);
-        let pieces = iter::once(head.into())
-            .chain(events)
-            .chain(self.expiries.by_key.capture(Vec::new()))
-            .chain(self.outcomes.by_key.capture(Vec::new()))
-            .chain(self.kv.capture()?);
-        Ok(Box::new(pieces))
+        self.capture_version(Self::VERSION)
     }
 
-    /// At version 1, the state is that of `Kv` alone, so servers with the old code can load it.
-    fn capture_as(&self, _version: u32) -> Option<Self::Capture> {
-        Some(Box::new(self.kv.capture().ok()?))
+    fn capture_as(&self, version: u32) -> Option<Self::Capture> {
+        self.capture_version(version).ok()
+    }
+
+    fn size_hint(&self) -> Option<u64> {
+        let history_bytes = self.history.as_ref().map_or(0, |history| history.bytes);
+        Some(self.kv.size_hint()? + history_bytes + self.outcomes.bytes)
     }
 
     fn restore(&mut self, version: u32, state: Bytes) -> Result<(), FormatError> {
@@ -161,8 +180,11 @@ impl Format for Keyspace {
         if version >= 2 {
             let Head { now_ns, quota_bytes, waiters, history } = read_part(state)?;
             self.now_ns = now_ns;
-            self.quota_bytes = quota_bytes;
+            self.quota.stored_bytes = quota_bytes;
             self.waiters = waiters;
+            if version >= 3 {
+                (self.deleted_versions, self.quota.fitting_bytes) = read_part(state)?;
+            }
             if let Some((bounds, count)) = history {
                 self.history = Some(History::with(bounds));
                 events = (0..count).map(|_| read_part(state)).collect::<Result<_, _>>()?;
@@ -173,6 +195,7 @@ impl Format for Keyspace {
         self.kv.restore_from_pieces(1, state)?;
 
         let Some(history) = &mut self.history else { return Ok(()) };
+        self.replaced = Replaced::after(history.revision());
         for (time_ns, mut event, is_shared) in events {
             if is_shared
                 && let Event { key, written: Some((_, value)), .. } = Arc::make_mut(&mut event)

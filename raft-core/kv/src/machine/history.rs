@@ -10,9 +10,11 @@ use bytes::Bytes;
 use raft_core::rsm::Applying;
 use serde::{Deserialize, Serialize};
 
-use super::{Changes, Event, Gap, Keys, PAGE_BYTES, Position, SECOND_NS};
+use super::{Changes, EXPIRY_GROUP_NS, Event, Gap, Keys, PAGE_BYTES, Position, SECOND_NS};
 
-/// The size of the history that is always kept.
+/// The time for which a change is kept, so that deleted values leave snapshots and backups.
+pub(super) const RETENTION_NS: u64 = 180 * SECOND_NS;
+/// The size of the history that is kept for the whole retention time.
 pub(super) const BYTES_MIN: u64 = 16 << 20;
 /// The size up to which changes are also kept for being recent, so that a burst of writes does not
 /// overtake a watcher that is reconnecting.
@@ -45,7 +47,7 @@ pub(super) struct History {
     pub(super) bounds: Bounds,
     /// The changes with their replicated times, oldest first.
     pub(super) events: VecDeque<(u64, Arc<Event>)>,
-    bytes: u64,
+    pub(super) bytes: u64,
     /// The number of changes that this replica has evicted, which is the serial number of the first.
     evicted: u64,
     index: RefCell<Index>,
@@ -114,22 +116,41 @@ impl History {
     }
 
     fn evict(&mut self, now_ns: u64) {
-        while let Some((time_ns, oldest)) = self.events.front() {
+        while let Some((time_ns, _)) = self.events.front() {
             let is_recent = now_ns.saturating_sub(*time_ns) < RECENT_NS;
             let bytes_max = if is_recent { BYTES_MAX } else { BYTES_MIN };
             if self.bytes <= bytes_max {
                 return;
             }
-
-            let index = self.index.get_mut();
-            if self.evicted < index.end {
-                index.by_key.remove(&(oldest.key.clone(), self.evicted));
-            }
-            self.bounds.floor = self.bounds.floor.max(oldest.position);
-            self.bytes -= event_bytes(oldest);
-            self.evicted += 1;
-            self.events.pop_front();
+            self.evict_oldest();
         }
+    }
+
+    /// Returns the time at which [`History::expire`] evicts the oldest change.
+    pub(super) fn first_expiry_ns(&self) -> Option<u64> {
+        let (time_ns, _) = self.events.front()?;
+        Some(
+            time_ns.saturating_add(RETENTION_NS + EXPIRY_GROUP_NS) / EXPIRY_GROUP_NS
+                * EXPIRY_GROUP_NS,
+        )
+    }
+
+    /// Evicts the changes whose retention time has passed.
+    pub(super) fn expire(&mut self, now_ns: u64) {
+        while self.first_expiry_ns().is_some_and(|first| first <= now_ns) {
+            self.evict_oldest();
+        }
+    }
+
+    fn evict_oldest(&mut self) {
+        let Some((_, oldest)) = self.events.pop_front() else { return };
+        let index = self.index.get_mut();
+        if self.evicted < index.end {
+            index.by_key.remove(&(oldest.key.clone(), self.evicted));
+        }
+        self.bounds.floor = self.bounds.floor.max(oldest.position);
+        self.bytes -= event_bytes(&oldest);
+        self.evicted += 1;
     }
 
     /// Returns a page of the changes of `keys` after the position `after`.

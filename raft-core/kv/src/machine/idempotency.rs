@@ -9,12 +9,10 @@ use raft_core::{
 };
 use ring::digest::{SHA256, digest};
 
-use super::{Outcome, Rejection, SECOND_NS, Transaction, format::encode};
+use super::{EXPIRY_GROUP_NS, Outcome, Rejection, SECOND_NS, Transaction, format::encode};
 
 /// The least time for which an outcome is remembered.
 pub(super) const RETENTION_NS: u64 = 600 * SECOND_NS;
-/// Outcomes expire in groups, so that an idle cluster appends few entries for them.
-const GROUP_NS: u64 = 10 * SECOND_NS;
 /// The size of the table at which it rejects new keys, because evicting a key early would let a
 /// retry be applied twice.
 pub(super) const BYTES_MAX: u64 = 128 << 20;
@@ -99,7 +97,8 @@ impl Outcomes {
     }
 
     pub(super) fn remember(&mut self, now_ns: u64, fingerprint: Fingerprint, outcome: &Outcome) {
-        let expires_ns = now_ns.saturating_add(RETENTION_NS + GROUP_NS) / GROUP_NS * GROUP_NS;
+        let expires_ns = now_ns.saturating_add(RETENTION_NS + EXPIRY_GROUP_NS) / EXPIRY_GROUP_NS
+            * EXPIRY_GROUP_NS;
         let outcome = encode(outcome).into_boxed_slice().into();
         let record = Record { expires_ns, request: fingerprint.request, outcome };
 

@@ -34,9 +34,14 @@ impl Waiters {
         self.requests.insert((session, key.clone()), index);
     }
 
-    fn pop(&mut self, key: &Bytes) -> Option<(SessionId, Bytes)> {
+    /// Returns the log index of the oldest request for `key`.
+    fn first(&self, key: &Bytes) -> Option<u64> {
         let mut queue = self.queues.range((key.clone(), 0)..=(key.clone(), u64::MAX));
-        let (&(_, index), _) = queue.next()?;
+        queue.next().map(|((_, index), _)| *index)
+    }
+
+    fn pop(&mut self, key: &Bytes) -> Option<(SessionId, Bytes)> {
+        let index = self.first(key)?;
         let (session, holder) = self.queues.remove(&(key.clone(), index))?;
         self.requests.remove(&(session, key.clone()));
         Some((session, holder))
@@ -79,10 +84,13 @@ impl Keyspace {
         if self.lock_state(&key, session) != LockState::Absent {
             return Ok(());
         }
+        if self.is_at_version_3() && self.is_permanent(&key) {
+            return Err(Rejection::NotALock);
+        }
         if self.waiters.queues.len() >= WAITERS_MAX {
             return Err(Rejection::TooManyWaiters);
         }
-        if self.used_bytes() > self.quota_bytes.saturating_add(QUOTA_SLACK_BYTES) {
+        if self.used_bytes() > self.quota.bytes().saturating_add(QUOTA_SLACK_BYTES) {
             return Err(self.quota_exceeded());
         }
 
@@ -90,6 +98,19 @@ impl Keyspace {
         at.wrote(&wake_key(session));
         self.grant(at, &key);
         Ok(())
+    }
+
+    /// Returns whether `key` exists, and neither a session nor a time to live will remove it.
+    fn is_permanent(&self, key: &Bytes) -> bool {
+        self.kv.get(key).is_some_and(|item| item.owner.is_none())
+            && self.expiries.by_key.get(key).is_none()
+    }
+
+    /// Returns whether `change` would take a key from its session, or make a queue wait forever.
+    pub(super) fn takes_over_lock(&self, change: &Change, expires: bool) -> bool {
+        let Change::Put { key, ephemeral: false, .. } = change else { return false };
+        let Some(item) = self.kv.get(key) else { return false };
+        item.owner.is_some() || !expires && self.waiters.first(key).is_some()
     }
 
     /// Gives the lock with this key to its first waiter, if the key does not exist.

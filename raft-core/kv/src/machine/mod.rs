@@ -2,18 +2,23 @@
 //! keys, queues for locks and a quota.
 //!
 //! At application version 1 it behaves exactly as `Kv` does. The commands, queries and results of
-//! `Kv` keep their encodings at every version, so a `Handle<Kv>` works with it.
+//! `Kv` keep their encodings at every version, so a `Handle<Kv>` works with it. From version 3 on, a key
+//! never repeats a version, a plain write cannot take over a lock, and changes leave the history by age.
 
 mod expiries;
 mod extended;
 mod format;
 mod history;
 mod idempotency;
+mod lists;
 mod locks;
+mod quota;
+mod replaced;
 pub(crate) mod subscribers;
 #[cfg(test)]
 mod tests;
 mod types;
+mod versions;
 mod writes;
 
 use std::sync::Arc;
@@ -30,16 +35,19 @@ use self::{
     history::History,
     idempotency::{Fingerprint, Outcomes},
     locks::{Waiters, wake_key},
+    replaced::Replaced,
     subscribers::Subscribers,
     types::prefix_end,
 };
 pub use self::{
     extended::Extended,
+    quota::Quota,
     types::{
         Changes, Entry, Event, Found, Gap, Keys, Listing, LockState, Lookup, Operation, Outcome,
         Page, Position, Rejection, Request, Response, Transaction, Usage, usage_query,
     },
 };
+pub(crate) use self::{quota::DEFAULT_QUOTA_BYTES, versions::DeletedVersions};
 
 /// A command of any version.
 pub type Command = Extended<KvCommand, Request>;
@@ -51,43 +59,35 @@ pub type Query = Extended<KvQuery, Lookup>;
 pub type Answer = Extended<KvAnswer, Found>;
 
 const SECOND_NS: u64 = 1_000_000_000;
-pub(crate) const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
+/// Outcomes and changes expire in groups, so that an idle cluster appends few entries for them.
+const EXPIRY_GROUP_NS: u64 = 10 * SECOND_NS;
 /// The size at which a result with several keys or changes is cut short, so that it fits a frame.
 const PAGE_BYTES: u64 = 256 << 10;
 
 /// Returns whether `command` changes a limit that protects the cluster from its clients.
 pub(crate) const fn changes_limits(command: &Command) -> bool {
-    matches!(command, Base(KvCommand::SetLimits(_)) | Added(Request::SetQuota(_)))
+    matches!(
+        command,
+        Base(KvCommand::SetLimits(_)) | Added(Request::SetQuota(_) | Request::FitQuota { .. })
+    )
 }
 
 /// The replicated state of a cluster.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Keyspace {
     kv: Kv,
     /// `None` until the first command or end of a session at version 2.
     history: Option<History>,
+    /// `None` until the first command, tick or end of a session at version 3.
+    deleted_versions: Option<DeletedVersions>,
+    replaced: Replaced,
     expiries: Expiries,
     outcomes: Outcomes,
     waiters: Waiters,
-    quota_bytes: u64,
+    quota: Quota,
     /// The replicated time of the latest command, tick or end of a session at version 2.
     now_ns: u64,
     subscribers: Arc<Subscribers>,
-}
-
-impl Default for Keyspace {
-    fn default() -> Self {
-        Self {
-            kv: Kv::default(),
-            history: None,
-            expiries: Expiries::default(),
-            outcomes: Outcomes::default(),
-            waiters: Waiters::default(),
-            quota_bytes: DEFAULT_QUOTA_BYTES,
-            now_ns: 0,
-            subscribers: Arc::default(),
-        }
-    }
 }
 
 impl Keyspace {
@@ -96,15 +96,24 @@ impl Keyspace {
         Arc::clone(&self.subscribers)
     }
 
-    /// Prepares for a change of the state, and returns whether the cluster is at version 2.
+    /// Prepares for a change of the state, and returns whether the cluster is at least at version 2.
     fn begin_change(&mut self, at: &Applying) -> bool {
         if at.version >= 2 {
             self.now_ns = at.now_ns;
             if self.history.is_none() {
-                self.history = Some(History::starting_at(at, self.kv.key_count() == 0));
+                let history = History::starting_at(at, self.kv.key_count() == 0);
+                self.replaced = Replaced::after(history.revision());
+                self.history = Some(history);
             }
         }
+        if at.version >= 3 {
+            self.deleted_versions.get_or_insert_default();
+        }
         self.history.is_some()
+    }
+
+    const fn is_at_version_3(&self) -> bool {
+        self.deleted_versions.is_some()
     }
 
     fn revision(&self) -> Option<u64> {
@@ -119,7 +128,8 @@ impl Keyspace {
                 return self.transact(at, transaction).map(Response::Transacted);
             }
             Request::Lock { key, holder } => self.request_lock(at, key, holder)?,
-            Request::SetQuota(bytes) => self.quota_bytes = bytes,
+            Request::SetQuota(bytes) => self.quota.stored_bytes = bytes,
+            Request::FitQuota { node, bytes, members } => self.quota.fit(node, bytes, &members),
         }
         Ok(Response::Done)
     }
@@ -127,11 +137,12 @@ impl Keyspace {
     fn look_up(&self, lookup: Lookup) -> Found {
         match lookup {
             Lookup::Get(key) => {
-                let entries = self.kv.get(&key).map(|item| self.entry(&key, item.clone()));
-                let entries = entries.into_iter().collect();
+                let entries = self.current(&key).into_iter().collect();
                 Found::Page(Page { entries, next: None, revision: self.revision() })
             }
             Lookup::List(listing) => Found::Page(self.list(&listing)),
+            Lookup::ListAt(listing, revision) => Found::PageAt(self.list_at(&listing, revision)),
+            Lookup::Quota => Found::Quota(self.quota.clone()),
             Lookup::Changes(keys, after) => Found::Changes(match &self.history {
                 Some(history) => history.changes(&keys, after),
                 None => Err(Gap::UnknownPosition),
@@ -144,34 +155,14 @@ impl Keyspace {
         }
     }
 
-    fn entry(&self, key: &Bytes, item: Item) -> Entry {
+    fn entry(&self, key: &Bytes, item: &Item) -> Entry {
         let left_ns = self.expiries.by_key.get(key).map(|end| end.saturating_sub(self.now_ns));
-        Entry { key: key.clone(), item, ttl_seconds: left_ns.map(|ns| ns.div_ceil(SECOND_NS)) }
+        let ttl_seconds = left_ns.map(|ns| ns.div_ceil(SECOND_NS));
+        Entry { key: key.clone(), item: item.clone(), ttl_seconds }
     }
 
-    fn list(&self, listing: &Listing) -> Page {
-        let limit = listing.limit.min(self.kv.limits().items_max).max(1);
-        let is_inside = |(key, _): &(&Bytes, &Item)| listing.to.as_ref().is_none_or(|to| *key < to);
-
-        let mut page = Page { revision: self.revision(), ..Page::default() };
-        let mut bytes = 0;
-        for (key, item) in self.kv.iter_from(&listing.from).take_while(is_inside) {
-            let item = if listing.keys_only {
-                Item { value: Bytes::new(), meta: Default::default(), ..*item }
-            } else {
-                item.clone()
-            };
-            bytes += writes::footprint(key, &item.value, &item.meta);
-
-            // The first entry is included whatever its size, so that a listing always advances.
-            let is_too_large = bytes > PAGE_BYTES && !page.entries.is_empty();
-            if page.entries.len() as u64 == limit || is_too_large {
-                page.next = Some(key.clone());
-                break;
-            }
-            page.entries.push(self.entry(key, item));
-        }
-        page
+    fn current(&self, key: &Bytes) -> Option<Entry> {
+        self.kv.get(key).map(|item| self.entry(key, item))
     }
 }
 
@@ -181,19 +172,24 @@ impl Machine for Keyspace {
     type Query = Query;
     type Answer = Answer;
 
-    const VERSION: u32 = 2;
+    const VERSION: u32 = 3;
     const ENCODING: Encoding = Encoding::Postcard;
 
     fn apply(&mut self, at: &Applying, command: Command) -> Reply {
         let is_upgraded = self.begin_change(at);
         match command {
             Base(command) if !is_upgraded => Base(self.kv.apply(at, command)),
-            Base(command) if self.exceeds_quota(self.branch(&command), &[]) => {
-                at.unchanged();
-                // A client of version 1 could not decode a more precise reason.
-                Base(KvReply::Refused(KvRefusal::TooLarge))
-            }
-            Base(command) => Base(self.write(at, command, &[])),
+            Base(command) => Base(match self.admit(self.branch(&command), &[]) {
+                Ok(()) => self.write(at, command, &[]),
+                Err(rejection) => {
+                    at.unchanged();
+                    // A client of version 1 could not decode a more precise reason.
+                    KvReply::Refused(match rejection {
+                        Rejection::NeedsSession => KvRefusal::NeedsSession,
+                        _ => KvRefusal::TooLarge,
+                    })
+                }
+            }),
             Added(request) => Added(self.serve(at, request).unwrap_or_else(Response::Rejected)),
         }
     }
@@ -204,7 +200,7 @@ impl Machine for Keyspace {
                 revision: self.revision(),
                 keys: self.kv.key_count(),
                 used_bytes: self.used_bytes(),
-                quota_bytes: self.quota_bytes,
+                quota_bytes: self.quota.bytes(),
             })),
             Base(query) => Base(self.kv.query(query)),
             Added(lookup) => Added(self.look_up(lookup)),
@@ -212,16 +208,26 @@ impl Machine for Keyspace {
     }
 
     fn needs(command: &Command) -> u32 {
-        if matches!(command, Base(_)) { 1 } else { 2 }
+        match command {
+            Base(_) => 1,
+            Added(Request::FitQuota { .. }) => 3,
+            Added(_) => 2,
+        }
     }
 
     fn session_ended(&mut self, at: &Applying, session: SessionId) {
         self.begin_change(at);
         self.waiters.cancel(at, session);
 
-        let owned: Vec<Bytes> = self.kv.keys_owned_by(session).cloned().collect();
+        let owned = self.kv.keys_owned_by(session).filter_map(|key| self.current(key));
+        let owned: Vec<Entry> = owned.collect();
         self.kv.session_ended(at, session);
-        for key in owned {
+        for entry in owned {
+            let key = entry.key.clone();
+            if let Some(versions) = &mut self.deleted_versions {
+                versions.on_deleted(&key, entry.item.version);
+            }
+            self.replaced.push(at, entry);
             self.publish(at, key.clone(), None);
             self.grant(at, &key);
         }
@@ -231,13 +237,21 @@ impl Machine for Keyspace {
         // A tick per second keeps the remaining times to live current in an idle cluster.
         let next_second = (self.now_ns / SECOND_NS + 1).saturating_mul(SECOND_NS);
         let of_keys = self.expiries.first_ns().map(|first| first.min(next_second));
-        of_keys.into_iter().chain(self.outcomes.first_ns()).min()
+        let history = self.history.as_ref().filter(|_| self.is_at_version_3());
+        let of_history = history.and_then(History::first_expiry_ns);
+        [of_keys, self.outcomes.first_ns(), of_history].into_iter().flatten().min()
     }
 
     fn replicated_tick(&mut self, at: &Applying) {
         self.begin_change(at);
         at.unchanged();
         self.outcomes.expire(at.now_ns);
+        self.replaced.evict(at.now_ns);
+        if self.is_at_version_3()
+            && let Some(history) = &mut self.history
+        {
+            history.expire(at.now_ns);
+        }
         while let Some(key) = self.expiries.pop_due(at.now_ns) {
             self.write(at, KvCommand::delete(key), &[]);
         }
@@ -256,7 +270,7 @@ impl Machine for Keyspace {
             Added(Request::Transact(transaction)) => {
                 transaction.operations().all(|operation| matches!(operation, Operation::Delete(_)))
             }
-            Added(Request::Activate | Request::SetQuota(_)) => true,
+            Added(Request::Activate | Request::SetQuota(_) | Request::FitQuota { .. }) => true,
             Added(Request::Lock { .. }) => false,
         }
     }
@@ -271,8 +285,10 @@ impl Machine for Keyspace {
             Added(Lookup::Changes(Keys::Prefix(prefix), _)) => {
                 Scope::Range(prefix.clone(), prefix_end(prefix))
             }
-            Added(Lookup::List(listing)) => Scope::Range(listing.from.clone(), listing.to.clone()),
-            Added(Lookup::Outcome(_)) => Scope::Everything,
+            Added(Lookup::List(listing) | Lookup::ListAt(listing, _)) => {
+                Scope::Range(listing.from.clone(), listing.to.clone())
+            }
+            Added(Lookup::Outcome(_) | Lookup::Quota) => Scope::Everything,
             // This reports the end of the wait. A holder watches the lock's key instead.
             Added(Lookup::Lock(_, session)) => Scope::Keys(vec![wake_key(*session)]),
         }

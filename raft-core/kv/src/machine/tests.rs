@@ -1,5 +1,5 @@
 use raft_core::{
-    LogIndex,
+    LogIndex, NodeId,
     rsm::{
         Format, Reader,
         machines::{Change, Changed, Expect, Guard},
@@ -19,11 +19,17 @@ struct Holder {
 }
 
 /// A replica that applies each step at the next index.
-#[derive(Default)]
 struct Replica {
     state: Keyspace,
+    version: u32,
     index: u64,
     now_ns: u64,
+}
+
+impl Default for Replica {
+    fn default() -> Self {
+        Self { state: Keyspace::default(), version: Keyspace::VERSION, index: 0, now_ns: 0 }
+    }
 }
 
 fn put(key: &str, value: impl Into<Bytes>, ttl_ms: Option<u64>) -> Operation {
@@ -42,7 +48,7 @@ impl Replica {
     fn next(&mut self) -> Applying {
         self.index += 1;
         let mut at = Applying::at(LogIndex(self.index), self.now_ns);
-        at.version = 2;
+        at.version = self.version;
         at
     }
 
@@ -89,11 +95,16 @@ impl Replica {
         self.state.history.as_ref().unwrap().changes(&keys, after)
     }
 
+    /// Returns the version of `key`.
+    fn version_of(&self, key: &'static str) -> u64 {
+        self.state.kv.get(&key.into()).unwrap().version
+    }
+
     /// Replaces the state by its own snapshot.
     fn reload(&mut self) {
         let bytes = snapshot(&self.state);
         let used = self.state.used_bytes();
-        self.state.restore(2, bytes.clone()).unwrap();
+        self.state.restore(Keyspace::VERSION, bytes.clone()).unwrap();
         assert_eq!((snapshot(&self.state), self.state.used_bytes()), (bytes, used));
     }
 }
@@ -143,6 +154,7 @@ fn a_key_expires_unless_any_write_replaces_it() {
 
     replica.wait(3);
     assert_eq!(replica.state.used_bytes(), 202);
+    replica.wait(190);
     assert_eq!(replica.state.replicated_deadline_ns(), None);
 }
 
@@ -336,4 +348,158 @@ fn a_subscriber_gets_only_its_keys_and_learns_of_missed_changes() {
 fn a_prefix_may_end_in_the_highest_byte() {
     assert_eq!(prefix_end(b"a\xff"), Some("b".into()));
     assert_eq!(prefix_end(b"\xff\xff"), None);
+}
+
+#[test]
+fn a_key_never_repeats_a_version_however_it_was_deleted() {
+    let mut replica = Replica::default();
+    let delete = || Operation::Delete("a".into());
+    replica.write([put("a", "", None), delete()]).unwrap();
+    replica.reload();
+
+    let changed =
+        replica.write([put("a", "", None), put("a", "", None), delete(), put("a", "", Some(1))]);
+    let modified = LogIndex(replica.index);
+    let written = |previous, version| Changed::Put { previous, version, modified };
+    let deleted = Changed::Deleted { previous: Some(3) };
+    assert_eq!(
+        changed.unwrap().changed,
+        [written(None, 2), written(Some(2), 3), deleted, written(None, 4)]
+    );
+
+    replica.wait(1);
+    replica.apply(7, Base(KvCommand::Set(Change::put_ephemeral("a", ""))));
+    replica.end_session(7);
+    replica.write([put("a", "", None), put("b", "", None)]).unwrap();
+    assert_eq!([replica.version_of("a"), replica.version_of("b")], [6, 1]);
+
+    let events = replica.changes(Keys::One("a".into()), Position::default()).unwrap().events;
+    let versions = events.iter().filter_map(|event| Some(event.written.as_ref()?.0));
+    assert!(versions.eq(1..=6));
+}
+
+#[test]
+fn entries_of_version_2_keep_their_effects_and_their_snapshots() {
+    let mut replica = Replica { version: 2, ..Replica::default() };
+    replica.write([put("a", "", None), Operation::Delete("a".into()), put("a", "", None)]).unwrap();
+    replica.lock(1);
+    replica.write([put("lock/a", "", None)]).unwrap();
+    replica.lock(2);
+
+    let before = snapshot(&replica.state);
+    let older = replica.state.capture_as(2).unwrap().collect::<Vec<_>>().concat();
+    replica.state.restore(2, older.into()).unwrap();
+    assert_eq!(snapshot(&replica.state), before);
+    assert_eq!((replica.version_of("a"), replica.holder()), (1, None));
+    assert_eq!(replica.state.lock_state(&"lock/a".into(), SessionId(2)), LockState::Waiting);
+    assert_eq!(replica.state.replicated_deadline_ns(), None);
+}
+
+#[test]
+fn no_plain_write_takes_over_a_lock_or_blocks_its_queue() {
+    let mut replica = Replica::default();
+    let delete = || Operation::Delete("lock/a".into());
+    replica.lock(1);
+    for then in [vec![put("lock/a", "", Some(1))], vec![delete(), put("lock/a", "", None)]] {
+        assert_eq!(replica.write(then), Err(Rejection::NeedsSession));
+    }
+    let reply = replica.apply(1, Base(KvCommand::put("lock/a", "")));
+    assert_eq!(reply, Base(KvReply::Refused(KvRefusal::NeedsSession)));
+    replica.end_session(1);
+
+    replica.write([put("lock/a", "", None)]).unwrap();
+    let reply = replica.apply(2, Added(Request::Lock { key: "lock/a".into(), holder: "".into() }));
+    assert_eq!(reply, Added(Response::Rejected(Rejection::NotALock)));
+
+    replica.write([put("lock/a", "", Some(1_000))]).unwrap();
+    replica.lock(2);
+    assert_eq!(replica.write([put("lock/a", "", None)]), Err(Rejection::NeedsSession));
+    replica.write([put("lock/a", "", Some(1_000))]).unwrap();
+    replica.wait(1);
+    assert_eq!(replica.holder(), Some(Holder { session: 2, token: replica.index }));
+}
+
+#[test]
+fn a_deleted_value_leaves_the_history_and_the_snapshots_of_a_quiet_cluster() {
+    let mut replica = Replica::default();
+    let has_secret =
+        |replica: &Replica| snapshot(&replica.state).windows(6).any(|it| it == b"secret");
+    replica.write([put("a", "secret", None), Operation::Delete("a".into())]).unwrap();
+    replica.wait(180);
+    replica.reload();
+    assert!(has_secret(&replica));
+
+    replica.wait(10);
+    assert!(!has_secret(&replica));
+    assert!(matches!(replica.changes(all(), Position::default()), Err(Gap::Behind(_))));
+    assert_eq!(replica.changes(all(), Position::end_of(1)).unwrap().events, []);
+}
+
+#[test]
+fn all_pages_of_a_list_show_the_revision_of_the_first() {
+    let mut replica = Replica::default();
+    let key = |number: u64| format!("{:02}", number % 50);
+    replica
+        .write((0..40).map(|number| put(&key(number), "old", None)).collect::<Vec<_>>())
+        .unwrap();
+    replica.apply(7, Base(KvCommand::Set(Change::put_ephemeral("30+", ""))));
+    let whole = Listing::new(Bytes::new(), Some("02".into()), Some("38".into()));
+    let Page { entries: expected, revision, .. } = replica.state.list(&whole);
+    replica.end_session(7);
+
+    let mut entries = Vec::new();
+    let mut next = Some(whole.from.clone());
+    while let Some(from) = next {
+        let step = replica.index;
+        let rewritten = || put(&key(step * 7), "new", None);
+        let deletes = (0..3).map(|offset| Operation::Delete(key(step * 11 + offset).into()));
+        replica.write(deletes.chain([rewritten(), rewritten()]).collect::<Vec<_>>()).unwrap();
+
+        let listing = Listing { from, limit: 4, ..whole.clone() };
+        let page = replica.state.list_at(&listing, revision.unwrap()).unwrap();
+        assert!(page.revision == revision && (page.entries.len() == 4 || page.next.is_none()));
+        entries.extend(page.entries);
+        next = page.next;
+    }
+    assert_eq!(entries, expected);
+}
+
+#[test]
+fn a_list_is_rejected_at_a_revision_whose_items_are_gone() {
+    let mut replica = Replica::default();
+    let whole = Listing::new(Bytes::new(), None, None);
+    let value = Bytes::from(vec![0; 1 << 20]);
+    let overwrite = |replica: &mut Replica| drop(replica.write([put("a", value.clone(), None)]));
+    let fill =
+        |replica: &mut Replica| (0..replaced::BYTES_MAX >> 20).for_each(|_| overwrite(replica));
+    let causes: [&dyn Fn(&mut Replica); 3] =
+        [&Replica::reload, &|replica| replica.wait(190), &fill];
+
+    for cause in causes {
+        overwrite(&mut replica);
+        let revision = replica.index;
+        overwrite(&mut replica);
+        assert!(replica.state.list_at(&whole, revision).is_some());
+        cause(&mut replica);
+        assert_eq!(replica.state.list_at(&whole, revision), None);
+    }
+    assert_eq!(replica.state.list_at(&whole, replica.index + 1), None);
+}
+
+#[test]
+fn the_default_quota_fits_the_smallest_member_until_one_is_chosen() {
+    let mut replica = Replica::default();
+    let fit = |replica: &mut Replica, node, bytes, members: &[u64]| {
+        let members = members.iter().copied().map(NodeId).collect();
+        replica.apply(ANY_SESSION, Added(Request::FitQuota { node: NodeId(node), bytes, members }));
+        replica.reload();
+        replica.state.quota.bytes()
+    };
+
+    assert_eq!(fit(&mut replica, 1, 500, &[1, 2]), 500);
+    assert_eq!(fit(&mut replica, 2, 700, &[1, 2]), 500);
+    assert_eq!(fit(&mut replica, 1, u64::MAX, &[1, 2]), 700);
+    assert_eq!(fit(&mut replica, 1, u64::MAX, &[1]), DEFAULT_QUOTA_BYTES);
+    replica.apply(ANY_SESSION, Added(Request::SetQuota(900)));
+    assert_eq!(fit(&mut replica, 1, 500, &[1]), 900);
 }

@@ -1,11 +1,11 @@
-//! The commands, queries and results that version 2 adds. They are encoded by position, so new
+//! The commands, queries and results that versions 2 and 3 add. They are encoded by position, so new
 //! variants go at the end.
 
 use std::{fmt, str::FromStr, sync::Arc};
 
 use bytes::Bytes;
 use raft_core::{
-    LogIndex,
+    LogIndex, NodeId,
     rsm::{
         SessionId,
         machines::{Change, Changed, Guard, Item, KvCommand, KvQuery},
@@ -13,7 +13,9 @@ use raft_core::{
 };
 use serde::{Deserialize, Serialize};
 
-/// A command that needs version 2.
+use super::Quota;
+
+/// A command that needs version 2 or later.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Request {
@@ -30,6 +32,15 @@ pub enum Request {
     },
     /// Sets the quota, in bytes.
     SetQuota(u64),
+    /// Limits the default quota to what fits the memory of a member. This needs version 3.
+    FitQuota {
+        /// The member.
+        node: NodeId,
+        /// The largest quota that fits its memory.
+        bytes: u64,
+        /// All members. The limits of other nodes are dropped.
+        members: Vec<NodeId>,
+    },
 }
 
 /// Applies `then` if all guards hold, and `otherwise` if not, in one atomic step.
@@ -157,8 +168,11 @@ pub enum Rejection {
     TooManyIdempotencyKeys,
     /// Too many requests wait for locks.
     TooManyWaiters,
-    /// A lock was requested outside a session.
+    /// A lock was requested outside a session, or a plain write would take over a key that belongs to a
+    /// session or for which sessions wait.
     NeedsSession,
+    /// The key of a lock holds a permanent value, so the lock would never be granted.
+    NotALock,
 }
 
 impl fmt::Display for Rejection {
@@ -190,18 +204,24 @@ impl fmt::Display for Rejection {
                  or send the request without a key",
             ),
             Self::TooManyWaiters => f.write_str("too many clients wait for locks; retry later"),
-            Self::NeedsSession => f.write_str("a lock needs a session; open one first"),
+            Self::NeedsSession => f.write_str(
+                "the key is a lock, which only a session can hold; write another key, or use `kv lock`",
+            ),
+            Self::NotALock => f.write_str(
+                "the lock's key holds an ordinary value without a time to live, so the lock would \
+                 never be free; delete the key lock/NAME, or use another name",
+            ),
         }
     }
 }
 
-/// A query that only the code of version 2 can decode.
+/// A query that the code of version 1 cannot decode.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Lookup {
     /// Reads one key, and returns a page with at most one entry.
     Get(Bytes),
-    /// Reads a page of keys.
+    /// Reads a page of keys at the current revision. Continue with [`Lookup::ListAt`].
     List(Listing),
     /// Reads the first changes of some keys after a position.
     Changes(Keys, Position),
@@ -209,6 +229,11 @@ pub enum Lookup {
     Lock(Bytes, SessionId),
     /// Returns the stored outcome of a transaction with an idempotency key, without applying it.
     Outcome(Transaction),
+    /// Reads a page of keys as they were at a revision. Pass the [`Page::revision`] of a list's first
+    /// page, so that all pages show one state. Only the code of version 3 can decode this.
+    ListAt(Listing, u64),
+    /// Returns the values from which the quota follows. Only the code of version 3 can decode this.
+    Quota,
 }
 
 /// Returns a query that a server of any version can decode. Version 1 sees an empty range, and
@@ -285,6 +310,10 @@ pub enum Found {
     Usage(Usage),
     /// The result of `Outcome`.
     Outcome(Result<Option<Outcome>, Rejection>),
+    /// The result of `ListAt`, or `None` if the replica does not know the keys at that revision.
+    PageAt(Option<Page>),
+    /// The result of `Quota`.
+    Quota(Quota),
 }
 
 /// Consecutive keys, as of one revision.

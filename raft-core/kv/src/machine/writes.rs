@@ -46,12 +46,10 @@ impl Keyspace {
         let branch = if failed.is_none() { then } else { otherwise };
         let ttls_ms: Vec<_> = branch.iter().map(Operation::ttl_ms).collect();
         let then: Vec<_> = branch.into_iter().map(Change::from).collect();
-        if self.exceeds_quota(&then, &ttls_ms) {
-            return Err(self.quota_exceeded());
-        }
+        self.admit(&then, &ttls_ms)?;
 
         let command = KvCommand::Transact { guards: Vec::new(), then, otherwise: Vec::new() };
-        let changed = effects(&self.write(at, command, &ttls_ms)).to_vec();
+        let changed = effects(&mut self.write(at, command, &ttls_ms)).to_vec();
         let succeeded = failed.is_none();
         let revision = self.revision();
         let outcome = Outcome { succeeded, changed, current, revision, is_replayed: false };
@@ -94,23 +92,40 @@ impl Keyspace {
         self.kv.data_bytes() + overhead
     }
 
-    pub(super) const fn quota_exceeded(&self) -> Rejection {
-        Rejection::QuotaExceeded { used_bytes: self.used_bytes(), quota_bytes: self.quota_bytes }
+    pub(super) fn quota_exceeded(&self) -> Rejection {
+        Rejection::QuotaExceeded { used_bytes: self.used_bytes(), quota_bytes: self.quota.bytes() }
     }
 
-    /// Returns whether `changes` would make the data grow, and end beyond the quota. `ttls_ms` has
-    /// the time to live of each change, and may be empty.
-    pub(super) fn exceeds_quota(&self, changes: &[Change], ttls_ms: &[Option<u64>]) -> bool {
+    /// Checks `changes` against the locks and the quota. `ttls_ms` has the time to live of each change,
+    /// and may be empty.
+    pub(super) fn admit(
+        &self,
+        changes: &[Change],
+        ttls_ms: &[Option<u64>],
+    ) -> Result<(), Rejection> {
+        let takes_over_lock =
+            |(number, change)| self.takes_over_lock(change, expires(ttls_ms, number));
+        if self.is_at_version_3() && changes.iter().enumerate().any(takes_over_lock) {
+            Err(Rejection::NeedsSession)
+        } else if self.exceeds_quota(changes, ttls_ms) {
+            Err(self.quota_exceeded())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns whether `changes` would make the data grow, and end beyond the quota.
+    fn exceeds_quota(&self, changes: &[Change], ttls_ms: &[Option<u64>]) -> bool {
         let sizes = changes.iter().enumerate().map(|(number, change)| match change {
             Change::Put { key, value, meta, .. } => {
-                let expires = matches!(ttls_ms.get(number), Some(Some(_)));
-                let expiry = if expires { EXPIRY_BYTES } else { 0 };
+                let expiry = if expires(ttls_ms, number) { EXPIRY_BYTES } else { 0 };
                 (key, footprint(key, value, meta) + expiry)
             }
             Change::Delete(key) => (key, 0),
         });
         let used = self.used_bytes();
-        if used + sizes.clone().map(|(_, size)| size).sum::<u64>() <= self.quota_bytes {
+        let quota = self.quota.bytes();
+        if used + sizes.clone().map(|(_, size)| size).sum::<u64>() <= quota {
             return false;
         }
 
@@ -123,7 +138,7 @@ impl Keyspace {
         };
         let added: u64 = last.values().sum();
         let freed: u64 = last.keys().map(present_size).sum();
-        added > freed && used + added - freed > self.quota_bytes
+        added > freed && used + added - freed > quota
     }
 
     /// Returns the changes that `command` would apply now.
@@ -157,10 +172,19 @@ impl Keyspace {
             Change::Delete(key) => (key.clone(), Bytes::new()),
         };
         let copies: Vec<_> = self.branch(&command).iter().map(copy).collect();
-        let reply = self.kv.apply(at, command);
+        let before: Vec<_> = copies.iter().filter_map(|(key, _)| self.current(key)).collect();
+        let mut reply = self.kv.apply(at, command);
+
+        let effects = effects(&mut reply);
+        if !effects.is_empty() {
+            before.into_iter().for_each(|entry| self.replaced.push(at, entry));
+        }
+        if let Some(versions) = &mut self.deleted_versions {
+            versions.renumber(&mut self.kv, copies.iter().map(|(key, _)| key).zip(&mut *effects));
+        }
 
         let mut deleted = Vec::new();
-        for (number, (changed, (key, value))) in effects(&reply).iter().zip(copies).enumerate() {
+        for (number, (changed, (key, value))) in effects.iter().zip(copies).enumerate() {
             let ttl_ns =
                 ttls_ms.get(number).copied().flatten().map(|ms| ms.saturating_mul(1_000_000));
             self.expiries.set(&key, ttl_ns.map(|ttl_ns| at.now_ns.saturating_add(ttl_ns)));
@@ -188,10 +212,14 @@ impl Keyspace {
     }
 }
 
-fn effects(reply: &KvReply) -> &[Changed] {
+fn expires(ttls_ms: &[Option<u64>], number: usize) -> bool {
+    matches!(ttls_ms.get(number), Some(Some(_)))
+}
+
+fn effects(reply: &mut KvReply) -> &mut [Changed] {
     match reply {
-        KvReply::Done(changed) => slice::from_ref(changed),
+        KvReply::Done(changed) => slice::from_mut(changed),
         KvReply::Transacted { changed, .. } => changed,
-        _ => &[],
+        _ => &mut [],
     }
 }

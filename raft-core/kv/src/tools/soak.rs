@@ -24,7 +24,7 @@ use crate::{
     client::{self, retry},
     commands::print,
     error::Trouble,
-    machine::{Operation, Transaction},
+    machine::{Operation, Request, Transaction},
     tools::http_client::{HttpClient, Notice},
 };
 
@@ -96,7 +96,7 @@ pub fn soak(plan: &Plan) -> Result<ExitCode, Trouble> {
     }
     let (leader, _) = servers.connect(TIMEOUT)?;
     let api = Api::new(client::open_as("kv", &servers.addresses(), None, TIMEOUT)?);
-    block_on(api.set_quota(u64::MAX))?;
+    block_on(api.change_quota(Request::SetQuota(u64::MAX)))?;
 
     let totals = Arc::<WatchTotals>::default();
     for number in 0..plan.watchers {

@@ -141,7 +141,7 @@ fn mistakes_get_an_error_with_a_code_and_change_nothing() {
 }
 
 #[test]
-fn pages_of_large_values_cover_the_prefix() {
+fn pages_of_large_values_cover_the_prefix_at_one_revision() {
     let cluster = Cluster::start(1, &[]);
     for key in ["a", "p/1", "p/2", "p/%FF", "q"] {
         cluster.ok(0, &format!("PUT /v1/keys/{key}"), &[b'x'; 400_000]);
@@ -154,8 +154,14 @@ fn pages_of_large_values_cover_the_prefix() {
         let items = page["items"].as_array().unwrap().iter();
         keys.extend(items.map(|item| item.get("key").unwrap_or(&item["key_base64"]).clone()));
         token = page["next_page"].as_str().map(String::from);
+        cluster.ok(0, "DELETE /v1/keys/p/2", b"");
+        cluster.ok(0, "PUT /v1/keys/p/3", b"");
     }
     assert_eq!(keys, ["p/1", "p/2", "cC//"]);
+
+    let token = cluster.ok(0, "GET /v1/keys", b"")["next_page"].as_str().unwrap().to_owned();
+    let other = Cluster::start(1, &[]);
+    other.call(0, &format!("GET /v1/keys?page={token}"), "", b"").assert_error(410, "list_expired");
 }
 
 #[test]

@@ -76,7 +76,7 @@ fn a_paused_watcher_prints_every_change_after_a_restart_of_the_server() {
     server.servers.start(NodeId(1), &server.servers.book.clone(), &[]).unwrap();
 
     assert_eq!(codes, [0; 4]);
-    assert_eq!(lines.collect::<Vec<_>>(), ["1: 1", "it is not there", "1: 2"]);
+    assert_eq!(lines.collect::<Vec<_>>(), ["1: 1", "it is not there", "2: 2"]);
     assert!(watcher.wait().unwrap().success());
 }
 
@@ -88,6 +88,32 @@ fn a_holder_ends_when_its_key_is_deleted() {
 
     server.kv("delete lock/door").assert_success();
     result_of(&holder.wait_with_output().unwrap()).assert_reports(2, "deleted");
+}
+
+#[test]
+fn a_plain_write_neither_takes_a_lock_nor_makes_it_wait_forever() {
+    let server = Server::start();
+    server.kv(format!("lock door -- {KV} put lock/door x")).assert_reports(2, "is a lock");
+    server.kv("put lock/door x").assert_success();
+    server.kv("lock door -- true").assert_reports(2, "delete the key");
+}
+
+#[test]
+fn the_default_quota_follows_the_limit_on_memory() {
+    let dir = tempfile::tempdir().unwrap();
+    let address = &raft_kv::children::free_addresses(1, []).unwrap()[0];
+    let parent = std::process::id();
+    let script = format!("ulimit -d 1000000; exec {KV} serve --listen {address} --parent {parent}");
+    let mut command = Command::new("sh");
+    let mut server = command.args(["-c", &script]).current_dir(&dir).spawn().unwrap();
+
+    wait_for("the quota", || {
+        let output = Command::new(KV).args(["quota", "--servers", address]).output().unwrap();
+        let quota = result_of(&output).text.split(' ').nth_back(1).map(str::parse::<u64>);
+        matches!(quota, Some(Ok(100_000_000..256_000_000)))
+    });
+    server.kill().unwrap();
+    server.wait().unwrap();
 }
 
 #[test]

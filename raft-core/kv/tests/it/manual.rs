@@ -8,7 +8,7 @@ use crate::{KV, result_of};
 
 const MANUAL: &str = include_str!("../../../../docs/operate/server.md");
 
-/// Removes the numbers that depend on the log's indexes, and the ids of clusters.
+/// Removes the numbers that depend on the log's indexes, the ids of clusters, and page tokens.
 fn without_revisions(text: &str) -> String {
     let labels = [r#""revision":"#, r#""created":"#, r#""modified":"#, r#""id":""#, "id: "];
     let mut kept = String::new();
@@ -16,7 +16,8 @@ fn without_revisions(text: &str) -> String {
         let is_revision =
             letter.is_ascii_digit() && labels.iter().any(|label| kept.ends_with(label));
         let is_cluster = letter.is_ascii_hexdigit() && kept.ends_with('@');
-        if !is_revision && !is_cluster {
+        let is_page = letter != '"' && kept.ends_with(r#""next_page":""#);
+        if !is_revision && !is_cluster && !is_page {
             kept.push(letter);
         }
     }

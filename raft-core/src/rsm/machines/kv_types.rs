@@ -60,7 +60,8 @@ pub enum Expect {
     Absent,
     /// The key exists.
     Present,
-    /// The key exists and has this [`Item::version`].
+    /// The key exists and has this [`Item::version`]. In [`Kv`](super::Kv), a key that was deleted and
+    /// created again repeats its versions, so use [`Expect::Modified`] to detect every change.
     Version(u64),
     /// The key exists and has this [`Item::modified`] index.
     Modified(LogIndex),

@@ -27,10 +27,10 @@ const LOCK_TTL: Duration = Duration::from_secs(5);
 /// The time after which a cluster that makes no progress counts as broken.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Writes `key` again and again, and retries each write until it is acknowledged. Returns the number
-/// of writes.
+/// Writes `key`, which has been written once, again and again. Retries each write until it is
+/// acknowledged, and returns the number of writes.
 pub(super) fn count(mut http: HttpClient, key: &str, is_over: &AtomicBool) -> Result<u64, String> {
-    let mut written = 0;
+    let mut written = 1;
     while !is_over.load(Relaxed) {
         let mut put = |path: String| {
             let response =
@@ -40,7 +40,7 @@ pub(super) fn count(mut http: HttpClient, key: &str, is_over: &AtomicBool) -> Re
         };
 
         check_count(key, written + 1, put(format!("/v1/keys/{key}"))?)?;
-        if written % 16 == 0 {
+        if written % 16 == 1 {
             // The watchers see these keys expire.
             put(format!("/v1/keys/expiring/{key}/{}?ttl=1", written % 1_000))?;
         }

@@ -5,7 +5,10 @@ use std::{collections::BTreeMap, time::Instant};
 use bytes::Bytes;
 use raft_lin::{FileOptions, Verdict, check_file};
 
-use crate::{commands::text, machine::Position};
+use crate::{
+    commands::text,
+    machine::{DeletedVersions, Position},
+};
 
 /// Checks that a history in the format of `raft-sim check` is linearizable.
 pub(super) fn check_history(history: &[u8]) -> Result<(), String> {
@@ -60,6 +63,8 @@ pub(super) fn check_grants(grants: &mut [Grant]) -> Result<(), String> {
 pub(super) struct Mirror {
     /// The version of each key, which is 0 after a deletion.
     versions: BTreeMap<Bytes, u64>,
+    /// The deletions since the latest gap.
+    deleted: DeletedVersions,
     /// The position of the latest change.
     latest: Position,
     pub(super) changes: u64,
@@ -83,7 +88,14 @@ impl Mirror {
             return Err(format!("a watch delivered the change {at} after {}", self.latest));
         }
 
-        let is_next = |old: &u64| if version == 0 { *old > 0 } else { version == old + 1 };
+        let first = self.deleted.first_version(&key);
+        let is_next = |old: &u64| match (*old, version) {
+            (old, 0) => old > 0,
+            // A gap may hide deletions, which raise the first version.
+            (0, _) if self.gaps > 0 => version >= first,
+            (0, _) => version == first,
+            (old, _) => version == old + 1,
+        };
         if let Some(old) = self.version(&key).filter(|old| !is_next(old)) {
             let key = text(&key);
             return Err(format!(
@@ -91,7 +103,11 @@ impl Mirror {
             ));
         }
 
-        self.versions.insert(key, version);
+        if let Some(old) = self.versions.insert(key.clone(), version)
+            && version == 0
+        {
+            self.deleted.on_deleted(&key, old);
+        }
         self.latest = at;
         self.changes += 1;
         Ok(())
@@ -171,6 +187,10 @@ mod tests {
         assert!(mirror.see(at(1), key.clone(), 2).unwrap_err().contains("after"));
         assert!(mirror.see(at(2), key.clone(), 3).unwrap_err().contains("missed"));
         assert!(mirror.check_reached(&key, 2).unwrap_err().contains("ended at version 1"));
+
+        assert_eq!(mirror.see(at(2), key.clone(), 0), Ok(()));
+        assert!([1, 3].iter().all(|version| mirror.see(at(3), key.clone(), *version).is_err()));
+        assert_eq!(mirror.see(at(3), key.clone(), 2), Ok(()));
 
         mirror.announce_gap();
         assert_eq!(mirror.see(at(2), key.clone(), 3), Ok(()));

@@ -20,7 +20,7 @@ use crate::{
     client,
     commands::print,
     error::Trouble,
-    machine::{Entry, Listing},
+    machine::{Entry, Listing, Operation, Transaction},
     tools::http_client::HttpClient,
 };
 
@@ -35,16 +35,18 @@ fn join<T>(client: ScopedJoinHandle<'_, T>) -> T {
     client.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Returns all entries, and the revision of the last page.
+/// Returns all entries, and their revision.
 fn list_all(api: &Api) -> Result<(Vec<Entry>, Option<u64>), Trouble> {
     let mut entries = Vec::new();
     let mut from = None;
+    let mut revision = None;
     loop {
-        let page = block_on(api.list(Listing::new(Default::default(), from, None)))?;
+        let page = block_on(api.list(Listing::new(Default::default(), from, None), revision))?;
         entries.extend(page.entries);
         from = page.next;
+        revision = page.revision;
         if from.is_none() {
-            return Ok((entries, page.revision));
+            return Ok((entries, revision));
         }
     }
 }
@@ -89,6 +91,11 @@ fn run_clients(plan: &Plan, nemesis: &mut Nemesis) -> Result<(History, Observati
     let watching = &open()?;
     let history = History::create(&plan.history)?;
     let start = block_on(watching.head())?;
+    // Before any deletion, a key starts at version 1, so the version of a counter counts its writes.
+    let create =
+        |key: &'static str| Operation::Put { key: key.into(), value: "x".into(), ttl_ms: None };
+    let then = COUNTERS.map(create).into();
+    block_on(watching.transact(Transaction { then, ..Transaction::default() }))?;
     let end = &OnceLock::new();
     let is_over = &history.over;
 
