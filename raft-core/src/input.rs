@@ -175,6 +175,18 @@ pub enum Input {
     /// The node still keeps the entries that no durable snapshot covers, and a leader keeps those
     /// that a lagging member needs. The node does not remember the request.
     Compact(LogIndex),
+    /// Reports that the entries up to this index cannot be read, because some are corrupt on disk.
+    ///
+    /// If the node's snapshot covers them, the node compacts its log. Otherwise a follower requests a
+    /// snapshot from its leader. In any other state the input is rejected as stale.
+    EntriesLost(LogIndex),
+    /// Makes a leader or a candidate step down, and truncates its log from this uncommitted entry,
+    /// which is corrupt on disk.
+    ///
+    /// This is safe only if a quorum of other voters, or every other member, has confirmed that it lacks
+    /// the entry, each with a [durable term](crate::Node::durable_term) of at least this node's term. The
+    /// input is rejected as stale if the entry is committed, or is not newer than the configuration.
+    DiscardEntries(crate::LogPosition),
 }
 
 /// A bit set of the parts of a node's visible state that a step may have changed. Observers can use

@@ -21,6 +21,8 @@ pub(super) struct Evicted {
     marks: Vec<(LogPosition, Entry)>,
     /// An upper bound on the index of the last entry without its payload, or 0.
     last_stub: LogIndex,
+    /// The timestamp and the label of the last entry, unless a truncation has removed that entry.
+    end: Option<(u64, u64)>,
 }
 
 impl Evicted {
@@ -29,6 +31,7 @@ impl Evicted {
         last: LogIndex::ZERO,
         marks: Vec::new(),
         last_stub: LogIndex::ZERO,
+        end: None,
     };
 
     /// Adds `run`, which follows the entries evicted so far.
@@ -37,6 +40,7 @@ impl Evicted {
             self.terms.push(TermRun { first: run.first(), term: run.term() });
         }
         self.last = run.last();
+        self.end = run.newest().map(|entry| (entry.stamp, entry.label));
 
         if run.is_plain() {
             return;
@@ -65,6 +69,7 @@ impl Evicted {
     pub(super) fn truncate(&mut self, from: LogIndex) {
         self.terms.retain(|run| run.first < from);
         self.marks.retain(|(position, _)| position.index < from);
+        self.end = self.end.filter(|_| self.last < from);
         self.last = self.last.min(from.prev());
         self.last_stub = self.last_stub.min(from.prev());
     }
@@ -93,7 +98,11 @@ impl Evicted {
         boot.terms.retain(|run| run.term > last.term);
         boot.terms.splice(..0, self.terms.iter().copied());
         boot.first = first_term.first;
-        boot.last = boot.last.max(last.index);
+        if boot.last <= last.index {
+            boot.last = last.index;
+            boot.last_stamp = self.end.map_or(boot.last_stamp, |(stamp, _)| stamp);
+            boot.last_label = self.end.map(|(_, label)| label);
+        }
         if self.last_stub >= first_term.first {
             boot.stubs = boot.stubs.max(self.last_stub);
         }

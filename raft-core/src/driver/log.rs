@@ -330,6 +330,14 @@ impl MemoryLog {
         }
     }
 
+    /// Evicts all runs that start at or before `index`, which must be durable.
+    pub(super) fn evict_through(&mut self, index: LogIndex) {
+        while let Some(run) = self.runs.pop_front_if(|run| run.first() <= index) {
+            self.evicted.push(&run);
+            self.subtract_bytes(Some(run));
+        }
+    }
+
     fn memory_bytes(&self) -> u64 {
         let count = self.runs.front().map_or(0, |run| self.last().index.since(run.first()));
         let entries = count.saturating_mul(size_of::<Entry>() as u64);

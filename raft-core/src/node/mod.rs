@@ -311,6 +311,8 @@ impl Node {
             Input::RaiseStamp(stamp) => self.on_raise_stamp(stamp),
             Input::Resume(alive_at) => self.on_resume(alive_at),
             Input::Compact(index) => self.compact_below_snapshot(index),
+            Input::EntriesLost(upto) => self.on_entries_lost(upto)?,
+            Input::DiscardEntries(from) => self.on_discard_entries(from)?,
         }
 
         self.fast &= is_replication;

@@ -185,6 +185,12 @@ impl Node {
         self.hard.get().term
     }
 
+    /// Returns the term below which this node will accept no message, even after a crash.
+    #[must_use]
+    pub fn durable_term(&self) -> Term {
+        self.writes.durable_hard(&self.hard).term
+    }
+
     /// Returns the candidate that this node voted for in the current term, if any.
     #[must_use]
     pub const fn vote(&self) -> Option<NodeId> {

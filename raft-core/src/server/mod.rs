@@ -594,7 +594,8 @@ impl<M: Format, C: Clone> Server<M, C> {
             Output::LifecycleChanged { lifecycle, reason } => {
                 let why = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
                 self.log(format!("{me} is {lifecycle}{why}"));
-                if *lifecycle == Lifecycle::Quarantined {
+                // A node that can vote only waits for a snapshot.
+                if *lifecycle == Lifecycle::Quarantined && !self.node().can_vote() {
                     self.log(
                         "this node's disk has lost data; remove the node from the cluster and add \
                          it again with an empty disk"

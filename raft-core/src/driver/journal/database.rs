@@ -13,7 +13,7 @@ use crate::{
     output::ReadEntries,
     snapshot::meta::SnapshotMeta,
     storage::HardState,
-    types::{BootId, LogIndex},
+    types::{BootId, Incarnation, LogIndex, LogPosition},
     wire::journal::{FrameReadError, JournalHead, JournalRecord, JournalWrite},
 };
 
@@ -76,16 +76,23 @@ impl Journal {
         entries: impl IntoIterator<Item = Entries>,
         cache_bytes: u64,
     ) -> Result<Self, JournalError> {
-        let head = match JournalRecord::read(state, 0) {
-            Ok((JournalRecord::Head(head), _)) => *head,
-            Err(FrameReadError::Unknown(why)) => {
-                return Err(JournalError::Unreadable { at: 0, why });
-            }
-            Ok(_) | Err(FrameReadError::Broken { .. }) => {
-                return Err(JournalError::Damaged { at: 0 });
-            }
-        };
-        let JournalHead { file, boot, configuration, hard_state, snapshots, base, .. } = head;
+        Self::recover_after(state, LogIndex::ZERO, entries, cache_bytes)
+    }
+
+    /// Like [`Journal::recover`], but treats the entries up to `lost` as compacted, for example because
+    /// some of them are corrupt. `entries` start after them, and the first batch removes them.
+    ///
+    /// # Errors
+    /// Also returns a [`JournalError`] if `lost` exceeds [`Journal::covered_index`].
+    pub fn recover_after(
+        state: &[u8],
+        lost: LogIndex,
+        entries: impl IntoIterator<Item = Entries>,
+        cache_bytes: u64,
+    ) -> Result<Self, JournalError> {
+        let JournalHead { file, boot, configuration, hard_state, snapshots, base: stored, .. } =
+            read_head(state)?;
+        let base = stored.max(lost);
 
         let newest = snapshots.last().map(|snapshot| snapshot.meta.clone());
         let covered = newest.as_ref().map(SnapshotMeta::index).unwrap_or_default();
@@ -103,9 +110,43 @@ impl Journal {
 
         let last = log.last().index;
         let boot = BootId(boot.0.saturating_add(1));
-        let database = Some(Database { cache_bytes, base, last });
+        let database = Some(Database { cache_bytes, base: stored, last });
         let journal = Self::for_boot(log, snapshots, boot, mix(file, boot.0));
         Ok(Self { database, written: last, ..journal })
+    }
+
+    /// Returns the index of the newest snapshot in a `state` record, or 0 if it has none.
+    ///
+    /// # Errors
+    /// Returns a [`JournalError`] if the record is corrupt.
+    pub fn covered_index(state: &[u8]) -> Result<LogIndex, JournalError> {
+        Ok(read_head(state)?.snapshots.last().map_or_default(|snapshot| snapshot.meta.index()))
+    }
+
+    /// Returns a `state` record in which the entry at `committed` counts as committed, so that the node
+    /// never truncates it after a restart. Call this once the node has stopped.
+    ///
+    /// Returns `None` if the record is corrupt, is not that of the disk `incarnation`, or needs no change.
+    #[must_use]
+    pub fn with_commit(
+        state: &[u8],
+        incarnation: Incarnation,
+        committed: LogPosition,
+    ) -> Option<Bytes> {
+        let mut head = read_head(state).ok()?;
+        let hard_state = &mut head.hard_state;
+        if hard_state.incarnation != incarnation || hard_state.committed.index >= committed.index {
+            return None;
+        }
+
+        hard_state.committed = committed;
+        Some(encode_head(&head))
+    }
+
+    /// Evicts the entries up to `index` from a journal that has just been recovered, so that they are
+    /// read from the database even if the cache has room.
+    pub fn evict_through(&mut self, index: LogIndex) {
+        self.log.evict_through(index);
     }
 
     /// Changes the size of the cache of a journal [in a database](Journal::in_database). To start
@@ -168,7 +209,7 @@ impl Journal {
         self.snapshots.drop_unneeded(self.reported, self.base, self.applied);
         let first = self.written.max(base).next();
         let changes = Changes {
-            state: has_new_state.then(|| self.state_record(base)),
+            state: has_new_state.then(|| encode_head(&self.head(base, 0))),
             truncate_from: (self.written < stored.last).then(|| self.written.next()),
             compact_to: (base > stored.base).then_some(base),
             entries: self.log.read(first, last, u64::MAX).unwrap_or_default(),
@@ -179,16 +220,24 @@ impl Journal {
         Some(changes)
     }
 
-    fn state_record(&self, base: LogIndex) -> Bytes {
-        let mut record = Vec::new();
-        JournalRecord::put_head(&self.head(base, 0), &mut record);
-        record.into()
-    }
-
     /// Evicts entries that exceed the cache. No batch may be in flight.
     pub(super) fn evict(&mut self) {
         if let Some(database) = self.database {
             self.log.evict(self.written, database.cache_bytes);
         }
     }
+}
+
+fn read_head(state: &[u8]) -> Result<JournalHead, JournalError> {
+    match JournalRecord::read(state, 0) {
+        Ok((JournalRecord::Head(head), _)) => Ok(*head),
+        Err(FrameReadError::Unknown(why)) => Err(JournalError::Unreadable { at: 0, why }),
+        Ok(_) | Err(FrameReadError::Broken { .. }) => Err(JournalError::Damaged { at: 0 }),
+    }
+}
+
+fn encode_head(head: &JournalHead) -> Bytes {
+    let mut record = Vec::new();
+    JournalRecord::put_head(head, &mut record);
+    record.into()
 }

@@ -374,7 +374,7 @@ impl Node {
 
     /// Truncates the conflicting entries from index `from` onwards. If that would remove a
     /// committed entry, halts the node instead and returns `false`.
-    fn truncate_conflict(&mut self, from: LogIndex) -> bool {
+    pub(super) fn truncate_conflict(&mut self, from: LogIndex) -> bool {
         if from <= self.commit {
             self.halt(HaltReason::CommittedConflict { index: from });
             return false;

@@ -7,6 +7,7 @@
 pub(crate) mod apply;
 pub(crate) mod backlog;
 pub(crate) mod commit;
+pub(crate) mod corruption;
 pub(crate) mod deferred;
 pub(crate) mod fetch;
 pub(crate) mod follower;

@@ -128,9 +128,12 @@ impl Node {
         if gain == 0 || (small && target != skipped) {
             return;
         }
+        self.compact_to(target);
+    }
 
+    pub(crate) fn compact_to(&mut self, target: LogIndex) {
         debug_assert!(
-            target <= inputs.snapshot.min(inputs.applied),
+            target <= self.snapshots.newest_index().min(self.machine.applied),
             "only applied entries that a durable snapshot covers are compacted"
         );
         self.log.compact_to(target);
