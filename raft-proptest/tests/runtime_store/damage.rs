@@ -59,7 +59,17 @@ fn read_all(kind: &dyn OpenStore, disk: &Disk) -> Result<Vec<Group>, StoreError>
     let mut groups = Vec::new();
     for id in GROUPS {
         let state = store.state(id)?;
-        let entries = store.read(id, LogIndex(1), LogIndex(u64::MAX), u64::MAX)?;
+
+        // A read may end before corrupt entries, so that only the next one fails.
+        let mut entries = Entries::EMPTY;
+        loop {
+            let next = entries.last().unwrap_or_default().index.next();
+            let read = store.read(id, next, LogIndex(u64::MAX), u64::MAX)?;
+            if read.is_empty() {
+                break;
+            }
+            read.runs().iter().for_each(|run| entries.push(run.clone()).unwrap());
+        }
         groups.push(Group { state, entries });
     }
     Ok(groups)

@@ -65,6 +65,9 @@ pub enum Incident {
     LimitClients,
     /// A client without the right to administer the cluster asks for a membership change.
     ForbiddenRequest,
+    /// The payloads of different entries are corrupted on a majority of the voters, most of which are then
+    /// restarted.
+    CorruptEntries,
 }
 
 impl Incident {
@@ -95,6 +98,7 @@ impl Incident {
             | Self::ChangeFrameLimit => AxisId::Operations,
             Self::Corrupt
             | Self::CorruptStopped
+            | Self::CorruptEntries
             | Self::RollBack
             | Self::LoseVolume
             | Self::DeleteDirectory => AxisId::Corruption,

@@ -40,6 +40,14 @@ pub enum Defence {
     DiskLow,
     /// The scrub found a corrupt snapshot file.
     SnapshotCorrupt,
+    /// A server found corrupt entries in a log that it could still use.
+    EntriesCorrupt,
+    /// The last corrupt entries of a server were replaced, compacted or truncated.
+    EntriesRepaired,
+    /// A follower asked for a snapshot, because its leader had compacted the entries that were corrupt.
+    EntriesFromSnapshot,
+    /// A replica dropped a corrupt entry that a quorum lacked.
+    EntriesDiscarded,
     /// A running server found its data directory deleted.
     DirectoryGone,
     /// A leader could not take the next step of a repair.

@@ -18,4 +18,8 @@ pub(crate) mod port;
 pub(crate) mod retries;
 pub(crate) mod simulated;
 pub(crate) mod status;
+#[cfg_attr(
+    not(feature = "io"),
+    expect(dead_code, unreachable_pub, reason = "only sockets need it")
+)]
 pub(crate) mod web;

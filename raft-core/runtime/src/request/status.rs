@@ -21,7 +21,7 @@ pub enum Health {
     DiskLow,
     /// The server's state machine has stopped, or the server is halted, quarantined or disabled.
     Failed,
-    /// The server's data is corrupt. The repair starts once the other members have a quorum.
+    /// The server's data is corrupt. It waits for a copy of some entries, or for a quorum of the other members.
     Damaged,
     /// The server or one of its named replicas has lost its data, and has yet to be rebuilt from its
     /// peers.
@@ -31,7 +31,7 @@ pub enum Health {
     /// A [comparison](crate::Admin::compare) has found that no majority of the replicas shares the
     /// server's state. The server rejects calls, but keeps voting.
     Diverged,
-    /// The host runs, but the replica of one of its named groups has failed or diverged.
+    /// The host runs, but the replica of one of its named groups has failed, diverged or has corrupt entries.
     Degraded,
 }
 

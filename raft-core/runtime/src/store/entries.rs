@@ -4,7 +4,7 @@ use raft_core::{Entries, LogIndex, Run};
 
 /// The limits of a piece, which is the unit that is read and verified. A single entry may be larger.
 const PIECE_BYTES: u64 = 256 << 10;
-const PIECE_ENTRIES: u64 = 4 << 10;
+pub(super) const PIECE_ENTRIES: u64 = 4 << 10;
 
 /// Splits `entries` into non-empty pieces.
 pub(super) fn pieces(entries: &Entries) -> impl Iterator<Item = Entries> {

@@ -72,7 +72,7 @@ pub(crate) struct StoredData<'a, R> {
     pub(crate) version: u32,
     /// The result of [`initial_digest`].
     pub(crate) initial: Option<u64>,
-    /// Returns the next entries from an index.
+    /// Returns the next intact entries from an index.
     pub(crate) read: R,
 }
 
@@ -195,7 +195,8 @@ impl<R: FnMut(GroupId, LogIndex) -> Result<Entries, StoreError>> StoredData<'_, 
         if log.first() > log.last().index {
             return Ok(false);
         }
-        Ok(starts_with_cbor(&(self.read)(log.hard_state().group, log.first())?))
+        let entries = (self.read)(log.hard_state().group, log.first())?;
+        Ok(entries.first() == Some(log.first()) && starts_with_cbor(&entries))
     }
 
     /// Fails if the commands in the log would be applied to another state than before.

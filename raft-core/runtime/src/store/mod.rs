@@ -13,6 +13,7 @@ mod archive;
 #[cfg(feature = "io")]
 mod archive_file;
 mod backup;
+mod corrupt_entries;
 mod dir;
 mod entries;
 mod error;
@@ -54,6 +55,7 @@ pub(crate) use dir::Lifetime;
 pub(crate) use entries::EntryCollector;
 pub use error::StoreError;
 pub use files::Files;
+pub(crate) use files::{CorruptEntries, EntryCopy};
 #[cfg(feature = "io")]
 pub use fs::OsFs;
 pub use fs::{Fs, FsFile, FsLock, MemoryFs};
@@ -118,6 +120,12 @@ pub trait Store: Send {
     /// Returns whether calls can wait for a disk, so that they need a thread of their own.
     fn blocks(&self) -> bool {
         true
+    }
+
+    /// Returns the store of [`Files`], which alone can replace single corrupt entries.
+    #[doc(hidden)]
+    fn as_files(&mut self) -> Option<&mut files::Log> {
+        None
     }
 }
 

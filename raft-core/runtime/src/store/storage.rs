@@ -1,11 +1,11 @@
 //! An open data directory: its lock, its store, and the start of a server from them.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use raft_core::{
-    ChooseError, Configuration, FetchFailure, GroupId, HardState, Incarnation, Input, LogIndex,
-    Options, ReadEntries,
+    ChooseError, Configuration, Entries, FetchFailure, GroupId, HardState, Incarnation, Input,
+    LogIndex, LogPosition, Options, ReadEntries,
     driver::{Batch, Folder, Journal, JournalError, Mistake, Server, SnapshotFile},
     rsm::{self, MachineHalf, StartError},
 };
@@ -14,6 +14,7 @@ use super::{
     Files, Fs, FsLock, OpenStore, Opening, Snapshots, Store, StoreError, Update,
     archive::ARCHIVE_FILE,
     backup::{RESTORED_FILE, RESTORING_FILE, no_cluster},
+    corrupt_entries::{explains_failure, found_at, found_in, read_copy},
     dir::{Dir, PIECE_BYTES},
     format::{self, FORMAT_FILE, Format, FormatFile, NEXT_FORMAT_FILE},
     groups::is_unnamed,
@@ -80,6 +81,7 @@ pub struct Storage {
     pub(super) replaced_record: Option<Bytes>,
     pub(super) damage: Option<Arc<StoreError>>,
     pub(super) repairable_kind: Option<&'static dyn OpenStore>,
+    pub(super) allows_corrupt_entries: bool,
     /// Whether the store was closed or has failed, so that it must not be written again.
     pub(super) has_ended: bool,
     _lock: FsLock,
@@ -115,6 +117,7 @@ impl Storage {
             replaced_record: None,
             damage: None,
             repairable_kind: None,
+            allows_corrupt_entries: false,
             has_ended: false,
             _lock: lock,
         }
@@ -191,7 +194,15 @@ impl Storage {
         group: GroupId,
         cache_bytes: u64,
     ) -> Result<Journal, StoreError> {
-        read_journal(&mut *self.store, &self.dir, group, cache_bytes)
+        let (journal, corruption) =
+            read_any_journal(&mut *self.store, &self.dir, group, cache_bytes)?;
+        let Some(error) = corruption else { return Ok(journal) };
+
+        let has_peers =
+            journal.log().inspect().is_ok_and(|disk| disk.configuration.members().len() > 1);
+        // Corrupt entries must be evicted, so that the node never gets them.
+        let may_evict = self.options.cache_bytes != u64::MAX;
+        if self.allows_corrupt_entries && has_peers && may_evict { Ok(journal) } else { Err(error) }
     }
 
     /// Returns the engine's opaque record. A stand-in returns the copy in `MEMBERS`.
@@ -232,6 +243,24 @@ impl Storage {
         Ok(())
     }
 
+    /// Records how far the log of each stopped replica is committed.
+    pub(crate) fn save_commits(
+        &mut self,
+        commits: BTreeMap<GroupId, (Incarnation, LogPosition)>,
+    ) -> Result<(), StoreError> {
+        let mut updates = Vec::new();
+        for (group, (incarnation, committed)) in commits {
+            let state = self.store()?.state(group)?;
+            let state =
+                state.and_then(|state| Journal::with_commit(&state, incarnation, committed));
+            if state.is_some() {
+                updates.push(Update { state, ..Update::new(group) });
+            }
+        }
+
+        if updates.is_empty() { Ok(()) } else { self.write(|store| store.save(&updates)) }
+    }
+
     /// Runs `write` unless an earlier write has failed, because what that left on disk is unknown.
     pub(super) fn write(
         &mut self,
@@ -254,13 +283,17 @@ impl Storage {
 
     /// Reads entries that the journal has evicted, and returns the input for the node.
     pub fn read(&mut self, group: GroupId, request: &ReadEntries) -> Result<Input, StoreError> {
-        let entries = self.store()?.read(group, request.first, request.last, request.bytes_max)?;
+        let store = self.store()?;
+        let entries = match store.read(group, request.first, request.last, request.bytes_max) {
+            Err(_) if explains_failure(store, group, request.first) => Entries::EMPTY,
+            read => read?,
+        };
         let failure = match entries.first() {
             Some(first) if first == request.first => {
                 return Ok(Input::EntriesRead { id: request.id, entries });
             }
             Some(_) => FetchFailure::Compacted,
-            // The range was truncated or compacted after the request, so the node asks for another.
+            // The entries await their repair, or have been truncated or compacted since the request.
             None => FetchFailure::Busy,
         };
         Ok(Input::EntriesReadFailed { id: request.id, failure })
@@ -308,39 +341,59 @@ impl Storage {
     }
 }
 
+/// Recovers the journal of `group`. Fails if an entry that it needs is corrupt.
+#[cfg(feature = "io")]
 pub(super) fn read_journal(
     store: &mut dyn Store,
     dir: &Dir,
     group: GroupId,
     cache_bytes: u64,
 ) -> Result<Journal, StoreError> {
+    let (journal, corruption) = read_any_journal(store, dir, group, cache_bytes)?;
+    corruption.map_or(Ok(journal), Err)
+}
+
+/// Recovers the journal of `group` without the corrupt entries that its snapshot covers. If later ones are
+/// corrupt, the journal has only their positions, and the result also has the error that reports them.
+fn read_any_journal(
+    store: &mut dyn Store,
+    dir: &Dir,
+    group: GroupId,
+    cache_bytes: u64,
+) -> Result<(Journal, Option<StoreError>), StoreError> {
+    let unreadable = |error| unreadable(format!("the log in {}", dir.0.path()), error);
     let state = store.state(group)?.unwrap_or_default();
-    let mut next = LogIndex(1);
+    let covered = Journal::covered_index(&state).map_err(unreadable)?;
+
+    let corrupt = found_in(store).into_iter().filter(|corrupt| corrupt.group == group);
+    let lost = corrupt.map(|corrupt| corrupt.last).filter(|last| *last <= covered).max();
+    let lost = lost.unwrap_or_default();
+
+    let mut next = lost.next();
+    let mut last_corrupt = LogIndex::ZERO;
     let mut failure = None;
     let entries = std::iter::from_fn(|| {
-        let read = store.read(group, next, LogIndex(u64::MAX), PIECE_BYTES);
-        let entries = match read {
-            Ok(entries) => entries,
-            Err(error) => {
-                failure = Some(error);
-                return None;
-            }
-        };
-        next = entries.last()?.index.next();
-        Some(entries)
+        let read = read_copy(store, group, next, LogIndex(u64::MAX), PIECE_BYTES);
+        let copy = read.map_err(|error| failure = Some(error)).ok()?;
+
+        next = copy.entries.last()?.index.next();
+        if !copy.is_intact {
+            last_corrupt = next.prev();
+        }
+        Some(copy.entries)
     });
 
     // A restart needs its memory for the state, so a cache that evicts starts empty.
     let initial_cache_bytes = if cache_bytes == u64::MAX { cache_bytes } else { 0 };
-    let recovered = Journal::recover(&state, entries, initial_cache_bytes);
+    let recovered = Journal::recover_after(&state, lost, entries, initial_cache_bytes);
     if let Some(error) = failure {
         return Err(error);
     }
 
-    let file = format!("the log in {}", dir.0.path());
-    let mut journal = recovered.map_err(|error| unreadable(file, error))?;
+    let mut journal = recovered.map_err(unreadable)?;
+    journal.evict_through(last_corrupt);
     journal.set_cache_bytes(cache_bytes);
-    Ok(journal)
+    Ok((journal, found_at(store, group, last_corrupt).map(|corrupt| corrupt.to_error())))
 }
 
 pub(super) fn update(group: GroupId, batch: &Batch) -> Result<Update, StoreError> {

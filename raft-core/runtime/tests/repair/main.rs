@@ -4,6 +4,7 @@
 
 mod cluster;
 mod database;
+mod entries;
 mod groups;
 mod list;
 mod maintenance;

@@ -51,6 +51,10 @@ fn rot_under_a_running_leader_is_repaired_without_a_restart<M: Subject>() {
         let leader = cluster.server(1).admin().members().wait().unwrap()[0].0;
         let mut files = cluster.contents(leader).into_iter();
         let (name, bytes) = files.find(|(name, _)| name.starts_with("journal")).unwrap();
+        if kind == Kind::Files {
+            // This store would repair corrupt payloads in place, but not the header of its first record.
+            overwrite(&cluster.directory(leader).join(&name), 40);
+        }
         for (offset, _) in bytes.chunks(64).enumerate().filter(|(_, chunk)| **chunk == [b'x'; 64]) {
             overwrite(&cluster.directory(leader).join(&name), 64 * offset as u64);
         }

@@ -274,6 +274,7 @@ fn describe_incident(node: u64, incident: Incident) -> String {
         Incident::RaiseVersion => "an operator asks to raise the version".to_owned(),
         Incident::Corrupt => format!("a file of n{node} is corrupted"),
         Incident::CorruptStopped => format!("a file of n{node} is corrupted while it is stopped"),
+        Incident::CorruptEntries => "different entries are corrupted on a majority".to_owned(),
         Incident::RollBack => format!("the directory of n{node} is copied"),
         Incident::FailCapture => "the next attempt to write a state is made to fail".to_owned(),
         Incident::StrayConnection => format!("another program connects to n{node}"),

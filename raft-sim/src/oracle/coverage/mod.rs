@@ -384,6 +384,16 @@ marks! {
     DiskLow => "disk-low",
     /// The scrub found a corrupt snapshot file.
     SnapshotCorrupt => "snapshot-corrupt",
+    /// A server found corrupt entries in a log that it could still use.
+    EntriesCorrupt => "entries-corrupt",
+    /// The last corrupt entries of a server were replaced, compacted or truncated.
+    EntriesRepaired => "entries-repaired",
+    /// Different entries were corrupted on a majority of the voters at the same time.
+    MajorityCorrupt => "majority-corrupt",
+    /// A follower asked for a snapshot, because its leader had compacted the entries that were corrupt.
+    EntriesFromSnapshot => "entries-from-snapshot",
+    /// A replica dropped a corrupt entry that a quorum lacked.
+    EntriesDiscarded => "entries-discarded",
     /// A running server found its data directory deleted.
     DirectoryGone => "directory-gone",
     /// A leader could not take the next step of a repair.

@@ -36,6 +36,11 @@ impl Point {
             | Self::RequestRefused
             | Self::BackupCorrupt
             | Self::SnapshotCorrupt
+            | Self::EntriesCorrupt
+            | Self::EntriesRepaired
+            | Self::MajorityCorrupt
+            | Self::EntriesFromSnapshot
+            | Self::EntriesDiscarded
             | Self::DirectoryGone
             | Self::RepairDelayed
             | Self::RepairFailed

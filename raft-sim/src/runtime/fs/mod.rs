@@ -7,6 +7,7 @@ mod corrupt;
 mod file;
 mod journal;
 mod mount;
+mod payloads;
 #[cfg(test)]
 mod tests;
 
@@ -78,7 +79,7 @@ struct State {
     journal: Option<Vec<String>>,
 }
 
-fn choices(word: u64) -> Stream {
+pub(crate) fn choices(word: u64) -> Stream {
     Stream::new(word, Purpose::FILES)
 }
 

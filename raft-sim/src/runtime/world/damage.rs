@@ -34,6 +34,8 @@ enum Rollback {
 /// The corruption of one incarnation of a data directory.
 #[derive(Default)]
 pub(super) struct Damage {
+    /// Whether only payloads have been corrupted, of entries that are intact on every other disk.
+    pub(super) has_only_payloads: bool,
     rollback: Option<Rollback>,
     has_older_manifest: bool,
     has_damaged_log: bool,
@@ -46,6 +48,10 @@ pub(super) struct Damage {
 }
 
 impl Damage {
+    pub(super) fn of_payloads() -> Self {
+        Self { has_only_payloads: true, ..Self::default() }
+    }
+
     pub(super) fn hidden_rollback() -> Self {
         Self { rollback: Some(Rollback::Hidden), ..Self::default() }
     }
@@ -72,6 +78,7 @@ impl Server {
             self.has_lost_power = true;
             self.damage.iter_mut().for_each(Damage::on_power_loss);
         }
+        self.awaits_entries = false;
         self.disk.crash();
     }
 
@@ -177,6 +184,7 @@ impl<A: Application> World<'_, A> {
         }
 
         let damage = server.damage.get_or_insert_default();
+        damage.has_only_payloads = false;
         let is_rollback = matches!(kind, Corruption::LostWrite | Corruption::Older);
         if is_rollback {
             damage.rollback.get_or_insert(Rollback::Detectable);
@@ -196,6 +204,7 @@ impl<A: Application> World<'_, A> {
         }
 
         self.has_disk_faults = true;
+        self.has_arbitrary_damage = true;
         self.note(|| corrupted.description);
         true
     }
@@ -218,6 +227,7 @@ impl<A: Application> World<'_, A> {
         let id = server.id;
         let is_damaged = server.damage.is_some();
         server.is_being_repaired = true;
+        server.awaits_entries = false;
         if let Some(damage) = &mut server.damage {
             damage.noticed_at.get_or_insert(self.highest_commit);
         }

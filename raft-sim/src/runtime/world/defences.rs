@@ -27,6 +27,10 @@ const fn point_of(defence: Defence) -> Point {
         Defence::SecondCluster => Point::SecondCluster,
         Defence::DiskLow => Point::DiskLow,
         Defence::SnapshotCorrupt => Point::SnapshotCorrupt,
+        Defence::EntriesCorrupt => Point::EntriesCorrupt,
+        Defence::EntriesRepaired => Point::EntriesRepaired,
+        Defence::EntriesFromSnapshot => Point::EntriesFromSnapshot,
+        Defence::EntriesDiscarded => Point::EntriesDiscarded,
         Defence::DirectoryGone => Point::DirectoryGone,
         Defence::RepairDelayed => Point::RepairDelayed,
         Defence::RepairFailed => Point::RepairFailed,
@@ -48,6 +52,11 @@ impl<A: Application> World<'_, A> {
             && let Some(defence) = process.engine.take_defence()
         {
             self.count(point_of(defence));
+            match defence {
+                Defence::EntriesCorrupt => self.on_corrupt_entries_noticed(host),
+                Defence::EntriesRepaired => self.servers[host].awaits_entries = false,
+                _ => {}
+            }
         }
     }
 }

@@ -286,6 +286,7 @@ impl<A: Application> World<'_, A> {
             Incident::RaiseVersion => return self.raise_version(),
             Incident::Corrupt => return self.corrupt_running(host, word),
             Incident::CorruptStopped => return self.shut_down(host, for_ns, Some(word)),
+            Incident::CorruptEntries => return self.corrupt_entries(word, for_ns),
             Incident::RollBack => return self.copy_directory(host, for_ns),
             Incident::LoseVolume => return self.lose_volume(host),
             Incident::DeleteDirectory => return self.delete_directory(host),

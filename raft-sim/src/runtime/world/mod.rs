@@ -5,6 +5,7 @@
 //! their engines on simulated disks and connections.
 
 mod clients;
+mod corrupt_entries;
 mod damage;
 mod defences;
 mod evidence;
@@ -165,6 +166,8 @@ struct World<'a, A: Application> {
     lacks_sessions: bool,
     /// Whether some disk has been made to fail, or has been corrupted.
     has_disk_faults: bool,
+    /// Whether a file has been corrupted at a random place, which may destroy the last copy of an entry.
+    has_arbitrary_damage: bool,
     /// The number of operator requests after healing that are still to come.
     upkeep_left: usize,
     excused: Option<String>,
@@ -280,6 +283,7 @@ impl<'a, A: Application> World<'a, A> {
             isolated: Vec::new(),
             lacks_sessions: false,
             has_disk_faults: false,
+            has_arbitrary_damage: false,
             upkeep_left: 0,
             excused: None,
             stats: RunStats::empty(),

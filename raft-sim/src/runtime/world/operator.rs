@@ -88,6 +88,7 @@ impl<'a, A: Application> World<'a, A> {
         self.servers.iter().any(|server| {
             server.id == member
                 && !server.damage.as_ref().is_some_and(|damage| damage.is_reported)
+                && !(server.awaits_entries && self.has_arbitrary_damage)
                 && server.incarnation.is_some_and(|actual| expected.0 == 0 || actual == expected)
         })
     }

@@ -54,6 +54,8 @@ pub(super) struct Server {
     pub(super) damage: Option<Damage>,
     /// Whether the server has noticed damage, and has not been able to vote since.
     pub(super) is_being_repaired: bool,
+    /// Whether the running process has reported corrupt entries, and has not got rid of them.
+    pub(super) awaits_entries: bool,
     /// The role that the server had when it was damaged, and must therefore have in the end.
     pub(super) role: Option<MemberRole>,
     /// Whether the server's process has a node that the oracles know as running.
@@ -137,6 +139,7 @@ impl Server {
             misconfiguration: None,
             damage: None,
             is_being_repaired: false,
+            awaits_entries: false,
             role: None,
             is_up: false,
             has_lost_power: false,

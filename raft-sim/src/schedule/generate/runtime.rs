@@ -57,6 +57,9 @@ const FOCUSED_INCIDENTS: [(Incident, u64, u64); 13] = [
     (Incident::ForbiddenRequest, 20, 8),
 ];
 
+/// The incidents that every plan can have, and whose random streams follow those of the focused ones.
+const LATER_INCIDENTS: [(Incident, u64, u64); 1] = [(Incident::CorruptEntries, 40, 3)];
+
 /// Drops the kinds of fault that do not apply to the runtime, and makes snapshots, full stores and
 /// mixed versions more frequent.
 pub(super) fn adjust_axes(axes: &mut Vec<Axis>, has_named_groups: bool, seed: u64) {
@@ -82,11 +85,11 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<Injection> {
     let nodes = u64::from(plan.nodes());
     let mut faults = Vec::new();
     let theme = Theme::of(&plan.stratum);
-    let focused: &[_] = if theme.is_some() { &FOCUSED_INCIDENTS } else { &[] };
-    let incidents = INCIDENTS.iter().chain(focused);
+    let incidents = INCIDENTS.iter().chain(&FOCUSED_INCIDENTS).chain(&LATER_INCIDENTS);
 
     for (number, &(what, percent, gap)) in (Purpose::INCIDENTS.0..).zip(incidents) {
-        if !plan.is_on(what.axis()) {
+        let is_focused = FOCUSED_INCIDENTS.iter().any(|(focused, ..)| *focused == what);
+        if !plan.is_on(what.axis()) || is_focused && theme.is_none() {
             continue;
         }
 
@@ -111,6 +114,7 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<Injection> {
                 Incident::Compare | Incident::FailQuery | Incident::FailCapture => (0, 0),
                 Incident::LoseReplies | Incident::ForbiddenRequest => (0, 0),
                 Incident::WrongCertificate | Incident::LimitClients => (node, for_ns),
+                Incident::CorruptEntries => (0, for_ns / 4),
                 Incident::Throttle | Incident::RollBack => (node, for_ns),
                 Incident::Restart | Incident::Move | Incident::CorruptStopped => (node, for_ns / 4),
                 _ => (node, 0),

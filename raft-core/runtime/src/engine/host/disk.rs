@@ -11,12 +11,15 @@ use raft_core::{
 };
 
 use super::{
+    entry_repair,
     read_ahead::{Read, ReadResult},
     saves::{Save, Saved},
 };
 use crate::{
     engine::{Queue, Work, group::Group, metrics::Histogram},
-    store::{GroupDirectory, SnapshotScrub, Snapshots, Storage, StoreError, is_named},
+    store::{
+        CorruptEntries, GroupDirectory, SnapshotScrub, Snapshots, Storage, StoreError, is_named,
+    },
     util::lock,
 };
 
@@ -36,7 +39,9 @@ pub(super) type DiskResult = Result<DiskDone, StoreError>;
 pub(super) enum DiskDone {
     Saved(Saved),
     Read(ReadResult),
-    Scrubbed,
+    /// The store has verified a part of the log, and knows these entries to be corrupt.
+    Scrubbed(Vec<CorruptEntries>),
+    Entries(entry_repair::Done),
     Checked {
         has_room: bool,
         /// The progress in a group's snapshot, or its corrupt file.
@@ -211,7 +216,10 @@ impl Disk {
         } else if self.scrub_at.is_some_and(|at| at <= now) {
             self.scrub_at = None;
             self.scrub_began_at = now;
-            Some(self.on_log(|storage| storage.scrub().map(|()| DiskDone::Scrubbed)))
+            Some(self.on_log(|storage| {
+                storage.scrub()?;
+                Ok(DiskDone::Scrubbed(storage.corrupt_entries()))
+            }))
         } else {
             None
         }
@@ -288,7 +296,7 @@ impl Disk {
                 let since = self.saving_since.take().expect("only the save in flight can finish");
                 self.saves.observe(now.since(since), 1);
             }
-            DiskDone::Scrubbed => {
+            DiskDone::Scrubbed(_) => {
                 let pause_ns = now.since(self.scrub_began_at).saturating_mul(SCRUB_PAUSE_FACTOR);
                 self.scrub_at =
                     Some(now.plus(pause_ns.clamp(CHECK_INTERVAL_NS, SCRUB_PAUSE_NS_MAX)));
@@ -310,6 +318,7 @@ impl Disk {
                 }
             }
             DiskDone::Read(..)
+            | DiskDone::Entries(_)
             | DiskDone::Replaced(_)
             | DiskDone::Restaged(..)
             | DiskDone::Other => {}

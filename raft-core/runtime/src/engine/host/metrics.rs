@@ -282,7 +282,8 @@ impl Meters {
             gauge(
                 "damaged",
                 "1 from the discovery of corrupt data until its repair is complete.",
-                host.record.repair.is_some().into(),
+                (host.record.repair.is_some() || host.entry_repair.corrupt().next().is_some())
+                    .into(),
             ),
             gauge(
                 "connections",

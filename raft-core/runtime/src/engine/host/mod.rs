@@ -14,6 +14,7 @@ mod comparison;
 mod configured;
 mod coordinator;
 mod disk;
+mod entry_repair;
 mod greeter;
 mod groups;
 mod handles;

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_core::{
-    Bootstrap, BootstrapError, GroupId, Incarnation, Input, Instant, LogIndex, Node, NodeId, Role,
-    TransferRequest, client::protocol::Book, driver::SnapshotFile,
+    Bootstrap, BootstrapError, GroupId, HaltReason, Incarnation, Input, Instant, LogIndex,
+    LogPosition, Node, NodeId, Role, TransferRequest, client::protocol::Book, driver::SnapshotFile,
 };
 
 use super::{
     comparison,
+    disk::Disk,
     health::status_of,
     peers::{Lane, Peers},
     read_ahead::{Read, ReadAhead, ReadResult},
@@ -289,6 +290,16 @@ impl HostedReplica {
         self.transfer_to_any(now, self.successors(peers));
     }
 
+    /// Transfers leadership to a voter whose state machine is further than this replica's.
+    pub(super) fn hand_over_to_further(&mut self, now: Instant, peers: &Peers) {
+        let node = self.node();
+        let mut successors = self.successors(peers);
+        successors.retain(|id| {
+            node.peers().any(|peer| peer.peer == *id && peer.applied > node.applied())
+        });
+        self.transfer_to_any(now, successors);
+    }
+
     /// Returns the successor if a transfer has begun.
     fn hand_over_if_slow(&mut self, services: &mut Services<'_>) -> Option<NodeId> {
         let node = self.group.node();
@@ -340,8 +351,28 @@ impl HostedReplica {
         }
     }
 
+    /// Returns whether the node has halted because its leader lacks an entry that is committed.
+    pub(super) fn has_committed_conflict(&self) -> bool {
+        matches!(self.node().halted(), Some(HaltReason::CommittedConflict { .. }))
+    }
+
+    /// Stores the commit index of a replica that stops, so that no later run truncates those entries.
+    pub(super) fn save_commit(&self, disk: &mut Disk) {
+        // A stop must not fail for lack of space, and a store in memory has no next start.
+        if disk.is_quick || disk.is_low() && !self.has_committed_conflict() {
+            return;
+        }
+
+        let node = self.node();
+        let index = node.commit().min(node.durable());
+        if let Some(term) = node.term_at(index) {
+            disk.next_save.set_commit(self.id, self.incarnation(), LogPosition::new(term, index));
+        }
+    }
+
     /// Shuts the node down, and responds to the callers that still wait.
     pub(super) fn end(&mut self, services: &mut Services<'_>) {
+        self.save_commit(services.disk);
         for (to, frame) in self.group.end(self.clock(services.now)) {
             services.respond(self.id, to, frame);
         }

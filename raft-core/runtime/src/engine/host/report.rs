@@ -4,6 +4,7 @@ use raft_core::{Instant, Role};
 
 use super::{
     clients::Clients,
+    entry_repair::EntryRepair,
     groups::Groups,
     health::{health_of, status_of},
     rebuild::DamagedPeers,
@@ -16,6 +17,7 @@ use crate::{
     Health, NodeStatus,
     engine::network::frame::Greeting,
     request::page::{self, Page},
+    store::is_named,
 };
 
 /// The number of maximum election timeouts after which a pending write counts as a stalled disk.
@@ -23,6 +25,8 @@ const WRITE_TIMEOUTS: u64 = 3;
 /// The number of maximum election timeouts after which a follower counts as cut off. The core's own
 /// limit is far longer, because it is meant for stale reads.
 const CONTACT_TIMEOUTS: u64 = 2;
+/// The most groups whose corrupt entries a status names.
+const CORRUPT_GROUPS_MAX: usize = 4;
 
 /// A view of the parts that determine a server's health and metrics.
 pub(super) struct Report<'a> {
@@ -32,6 +36,7 @@ pub(super) struct Report<'a> {
     pub(super) resources: &'a Resources,
     pub(super) clients: &'a Clients,
     pub(super) repair: &'a Repair,
+    pub(super) entry_repair: &'a EntryRepair,
     pub(super) record: &'a HostRecord,
     pub(super) damaged: &'a DamagedPeers,
     /// Whether the data may be that of another cluster than the one to join.
@@ -40,7 +45,7 @@ pub(super) struct Report<'a> {
 
 impl Report<'_> {
     pub(super) fn health(&self) -> Health {
-        if self.repair.is_stand_in() || self.repair.has_next_step() {
+        if self.repair.is_stand_in() || self.repair.has_next_step() || self.awaits_entries() {
             return Health::Damaged;
         }
         if self.record.repair.is_some() || self.groups.is_some_and(Groups::has_lost_replicas) {
@@ -61,8 +66,19 @@ impl Report<'_> {
             _ if self.record.is_joining || self.record.is_returning => Health::CatchingUp,
             _ if self.groups.is_some_and(Groups::is_catching_up) => Health::CatchingUp,
             _ if self.groups.is_some_and(Groups::has_faulty_replicas) => Health::Degraded,
+            _ if self.entry_repair.corrupt().any(|corrupt| is_named(corrupt.group)) => {
+                Health::Degraded
+            }
             health => health,
         }
+    }
+
+    /// Returns whether the main replica has yet to apply an entry that is corrupt.
+    fn awaits_entries(&self) -> bool {
+        let applied = self.main.node().applied();
+        self.entry_repair
+            .corrupt()
+            .any(|corrupt| corrupt.group == self.main.id && corrupt.last > applied)
     }
 
     /// Returns whether a peer's configuration lists another disk for this node, while this node is blank
@@ -107,6 +123,8 @@ impl Report<'_> {
         let all = own.chain(self.damaged.descriptions());
         let mut lines: Vec<_> =
             all.map(|(node, description)| format!("{node}: {description}")).collect();
+        let corrupt = self.entry_repair.corrupt().take(CORRUPT_GROUPS_MAX);
+        lines.extend(corrupt.map(|corrupt| format!("{me}: {corrupt}")));
         lines.extend(
             self.groups
                 .into_iter()

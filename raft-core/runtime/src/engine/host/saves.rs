@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft_core::{GroupId, driver::Batch};
+use raft_core::{GroupId, Incarnation, LogPosition, driver::Batch};
 
 use crate::store::{Storage, StoreError, Update};
 
@@ -15,6 +15,8 @@ pub(super) struct Save {
     /// The group of each call of [`Save::update`].
     owners: Vec<GroupId>,
     host_record: Option<Bytes>,
+    /// The committed positions of the replicas that have stopped.
+    commits: BTreeMap<GroupId, (Incarnation, LogPosition)>,
 }
 
 /// The changes that a [`Save`] has made durable.
@@ -39,17 +41,25 @@ impl Save {
         self.host_record = Some(record);
     }
 
+    pub(super) fn set_commit(&mut self, group: GroupId, disk: Incarnation, committed: LogPosition) {
+        self.commits.insert(group, (disk, committed));
+    }
+
     pub(super) const fn has_host_record(&self) -> bool {
         self.host_record.is_some()
     }
 
-    pub(super) const fn is_empty(&self) -> bool {
-        self.batches.is_empty() && self.owners.is_empty() && self.host_record.is_none()
+    pub(super) fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+            && self.owners.is_empty()
+            && self.host_record.is_none()
+            && self.commits.is_empty()
     }
 
     pub(super) fn run(self, storage: &mut Storage) -> Result<Saved, StoreError> {
-        let Self { batches, updates, owners, host_record } = self;
+        let Self { batches, updates, owners, host_record, commits } = self;
         storage.save_with(&batches, updates.into_values().collect(), host_record)?;
+        storage.save_commits(commits)?;
         Ok(Saved { batches, owners })
     }
 }

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Failure, FailureKind,
     comparison::ComparisonFrame,
+    entries::EntriesFrame,
     removal::{PendingRemovals, Removal, with_extensions},
 };
 use crate::{
@@ -247,6 +248,8 @@ pub(in crate::engine) enum Control {
     Comparison(ComparisonFrame),
     /// Precedes a `Rejected` with the same reason if another attempt would fail too.
     Forbidden(String),
+    /// A step in the repair of corrupt entries.
+    Entries(EntriesFrame),
 }
 
 /// Appends a frame of the given kind to `out`, unless `write_body` returns `false`.

@@ -3,6 +3,7 @@
 mod admission;
 pub(super) mod comparison;
 mod connection;
+pub(super) mod entries;
 pub(super) mod frame;
 mod memory;
 pub(super) mod removal;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use raft_core::{GroupId, LogIndex};
 
-use super::record::{Change, Record};
+use super::record::{Change, Record, Trust};
 
 /// The size up to which consecutive records of a group share one span, which is read as a whole.
 const SPAN_BYTES: u64 = 64 << 10;
@@ -18,6 +18,12 @@ pub(super) struct Location {
     pub(super) segment: u64,
     pub(super) start: u64,
     pub(super) end: u64,
+}
+
+impl Location {
+    pub(super) const fn contains(&self, segment: u64, record: &Record) -> bool {
+        self.segment == segment && self.start <= record.start && record.end <= self.end
+    }
 }
 
 /// Consecutive entries of one group. Their location may also contain other records and indexes.
@@ -46,6 +52,17 @@ pub(super) struct Index {
     pub(super) live: LiveBytes,
     /// The newest segment that records a compaction.
     pub(super) compacted_in: Option<u64>,
+    /// The corrupt records of entries that have been found, by their segments and offsets.
+    corrupt: BTreeMap<(u64, u64), Record>,
+}
+
+/// Consecutive entries whose only copy is in a corrupt record.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Gap {
+    pub(super) first: LogIndex,
+    pub(super) last: LogIndex,
+    pub(super) segment: u64,
+    pub(super) record: Record,
 }
 
 /// The approximate number of bytes that are still needed in each segment.
@@ -86,7 +103,7 @@ impl Index {
     /// Applies a durable record of `segment`. The entries of a group may have gaps while segments
     /// are replayed, because entries that were copied forward appear after later ones.
     pub(super) fn apply(&mut self, segment: u64, record: Record) {
-        let Record { group: id, change, start, end } = record;
+        let Record { group: id, change, start, end, .. } = record;
         let group = self.groups.entry(id).or_default();
         let live = &mut self.live;
         let location = Location { segment, start, end };
@@ -108,6 +125,56 @@ impl Index {
                 group.append(Span { first, last, location, bytes: end - start }, live);
             }
         }
+        self.note_if_corrupt(segment, record);
+    }
+
+    /// Returns whether the effect of a `record` that is about to be applied is certain. A body that has
+    /// come from another record states a valid range too, but not the one that continues the log.
+    pub(super) fn is_plausible(&self, record: &Record, earlier_in_save: &[Record]) -> bool {
+        let (Change::Entries(first, _), Trust::Change) = (record.change, record.trust) else {
+            return true;
+        };
+
+        let spans = self.groups.get(&record.group).map(|group| &group.spans);
+        let mut next = spans.and_then(|spans| Some(spans.last_key_value()?.0.next()));
+        for earlier in earlier_in_save.iter().filter(|earlier| earlier.group == record.group) {
+            next = match earlier.change {
+                Change::Remove => None,
+                Change::State => next,
+                Change::Truncate(from) => next.map(|next| next.min(from)),
+                Change::Compact(upto) => next.filter(|next| *next > upto.next()),
+                Change::Entries(_, last) => Some(last.next()),
+            };
+        }
+        next.is_none_or(|next| next == first)
+    }
+
+    pub(super) fn note_if_corrupt(&mut self, segment: u64, record: Record) {
+        if record.trust != Trust::Everything && matches!(record.change, Change::Entries(..)) {
+            self.corrupt.insert((segment, record.start), record);
+        }
+    }
+
+    /// Returns the entries that are stored only in corrupt records, and forgets the other such records.
+    pub(super) fn gaps(&mut self) -> Vec<Gap> {
+        let mut gaps = Vec::new();
+        self.corrupt.retain(|&(segment, _), &mut record| {
+            let Change::Entries(first, last) = record.change else { return false };
+            let Some(group) = self.groups.get(&record.group) else { return false };
+
+            let known = gaps.len();
+            let spans = group.spans.range(first..).map(|(_, span)| span);
+            for span in spans.take_while(|span| span.first <= last) {
+                if span.location.contains(segment, &record) {
+                    let (first, last) = (first.max(span.first), last.min(span.last));
+                    gaps.push(Gap { first, last, segment, record });
+                }
+            }
+            gaps.len() > known
+        });
+
+        gaps.sort_by_key(|gap| (gap.record.group, gap.first));
+        gaps
     }
 }
 

@@ -4,6 +4,7 @@
 //! deleted oldest first, so replaying the remaining ones always gives the current state.
 
 mod filler;
+mod gaps;
 mod index;
 mod record;
 mod recover;
@@ -22,8 +23,9 @@ use super::{
     manifest::{Extent, Manifest},
 };
 use filler::Filler;
+pub(crate) use gaps::{CorruptEntries, EntryCopy};
 use index::{Index, Location, Span};
-use record::{Change, HEADER_BYTES, Save};
+use record::{Change, HEADER_BYTES, Header, Record, Save, Trust};
 use recover::{Recovered, recover};
 pub(super) use salvage::salvage_state;
 pub(super) use segment::SegmentName;
@@ -40,8 +42,9 @@ const HEADROOM_BYTES: u64 = 128 << 10;
 
 /// The default store: checksummed segment files in the data directory.
 ///
-/// A torn write after a crash is dropped. A missing, shortened, outdated, foreign or corrupt file
-/// is an error, and is left as it is.
+/// A torn write after a crash is dropped. A missing, shortened, outdated or foreign file is an error,
+/// and is left as it is. So is a corrupt file, unless the damage is confined to entries or to data that
+/// is obsolete. Only a read of such entries fails.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Files;
 
@@ -100,7 +103,8 @@ fn create(series: &Series, segment_bytes: u64) -> Result<(), StoreError> {
     Manifest::create(&series.dir, series.id, extent).map(drop)
 }
 
-struct Log {
+/// An open [`Files`] store.
+pub struct Log {
     series: Series,
     segment_bytes: u64,
     manifest: Manifest,
@@ -210,12 +214,12 @@ impl Log {
         self.manifest.note(self.extent())
     }
 
-    /// Reads `location`, and passes each record's group, change and data to `visit`, which returns
-    /// `None` if the record is corrupt.
+    /// Reads `location`, and passes each record and its data to `visit`, which returns `None` if it cannot
+    /// accept them.
     fn visit(
         &mut self,
         location: Location,
-        mut visit: impl FnMut(GroupId, Change, Bytes) -> Option<()>,
+        mut visit: impl FnMut(Header, Record, Bytes) -> Option<()>,
     ) -> Result<(), StoreError> {
         let segment = if location.segment == self.newest.number {
             &self.newest
@@ -226,34 +230,43 @@ impl Log {
 
         let bytes = Bytes::from(segment.file.read(location.start, location.end - location.start)?);
         for item in segment.records(location.start, &bytes) {
-            let (_, record, data) = item?;
-            visit(record.group, record.change, bytes.slice_ref(data))
+            let (header, record, data) = item?;
+            self.index.note_if_corrupt(location.segment, record);
+            visit(header, record, bytes.slice_ref(data))
                 .ok_or_else(|| segment.corrupt_record(record.start))?;
         }
         Ok(())
     }
 
-    /// Returns all entries of `span`, which belongs to `group`.
-    fn read_span(&mut self, group: GroupId, span: Span) -> Result<Entries, StoreError> {
-        let mut collector = EntryCollector::new(span.first, span.last, u64::MAX);
-        self.visit(span.location, |owner, change, data| {
-            if owner == group && matches!(change, Change::Entries(..)) {
+    /// Returns the entries of `span`, which belongs to `group`, from `first` up to any corrupt one.
+    fn read_span(
+        &mut self,
+        group: GroupId,
+        span: Span,
+        first: LogIndex,
+    ) -> Result<Entries, StoreError> {
+        let mut collector = EntryCollector::new(first, span.last, u64::MAX);
+        self.visit(span.location, |_, record, data| {
+            let is_wanted = record.group == group && matches!(record.change, Change::Entries(..));
+            if is_wanted && record.trust == Trust::Everything {
                 collector.add(decode_entries(data).ok()?.runs());
             }
             Some(())
         })?;
 
-        if collector.entries.len() != span.last.since(span.first) + 1 {
-            let cause = format!("entries {} to {} are missing", span.first, span.last);
-            return Err(self.series.dir.corrupt(&self.series.name(span.location.segment), cause));
-        }
-        Ok(collector.entries)
+        let entries = collector.entries;
+        Ok(if entries.first() == Some(first) { entries } else { Entries::EMPTY })
+    }
+
+    fn missing(&self, span: Span, index: LogIndex) -> StoreError {
+        let cause = format!("entry {index} is corrupt or missing");
+        self.series.dir.corrupt(&self.series.name(span.location.segment), cause)
     }
 
     fn read_state(&mut self, location: Location) -> Result<Bytes, StoreError> {
         let mut state = Bytes::new();
-        self.visit(location, |_, change, data| {
-            if change != Change::State {
+        self.visit(location, |_, record, data| {
+            if record.change != Change::State || record.trust != Trust::Everything {
                 return None;
             }
             state = data;
@@ -288,11 +301,16 @@ impl Store for Log {
             && let Some((_, &span)) = indexed.spans.range(next..).next()
             && span.first <= last
         {
-            let entries = self.read_span(group, span)?;
-            if !collector.add(entries.runs()) {
+            next = next.max(span.first);
+            let entries = self.read_span(group, span, next)?;
+            if entries.is_empty() && collector.entries.is_empty() {
+                return Err(self.missing(span, next));
+            }
+
+            next = next.plus(entries.len());
+            if !collector.add(entries.runs()) || next <= span.last {
                 break;
             }
-            next = span.last.next();
         }
         Ok(collector.entries)
     }
@@ -327,5 +345,9 @@ impl Store for Log {
         self.manifest.scrub(&self.series.dir)?;
         self.scrub_records()?;
         self.drop_compacted_entries()
+    }
+
+    fn as_files(&mut self) -> Option<&mut Self> {
+        Some(self)
     }
 }

@@ -3,10 +3,21 @@
 //! A record is a header and a body, padded to a multiple of 8 bytes. The header's checksum also
 //! covers the segment's secret key and the record's offset, so neither a payload that looks like a
 //! record nor a record at the wrong place is accepted.
+//!
+//! A record of entries has a further checksum of its *head*, which is all of the body except the payloads
+//! that only the state machine reads. After a payload is corrupted, the node can thus still start and vote.
 
-use raft_core::{Entries, GroupId, LogIndex, wire::encode_entries};
+use bytes::Bytes;
+use raft_core::{
+    Entries, GroupId, LogIndex,
+    wire::{decode_entries, encode_entries},
+};
 
-use crate::store::{Update, dir::u64_at, entries::pieces};
+use crate::store::{
+    Update,
+    dir::u64_at,
+    entries::{PIECE_ENTRIES, pieces},
+};
 
 pub(super) const HEADER_BYTES: usize = 32;
 pub(super) const ALIGNMENT: usize = 8;
@@ -22,6 +33,7 @@ mod field {
     pub(super) const BODY_BYTES: Range<usize> = 8..12;
     pub(super) const KIND: usize = 12;
     pub(super) const IS_LAST: usize = 13;
+    pub(super) const HEAD_CHECKSUM: Range<usize> = 14..16;
     pub(super) const GROUP: Range<usize> = 16..24;
     pub(super) const SAVE_START: Range<usize> = 24..32;
 }
@@ -44,11 +56,22 @@ pub(super) enum Change {
     Entries(LogIndex, LogIndex),
 }
 
+/// How much of a record's body can be trusted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Trust {
+    Everything,
+    /// The positions and kinds of the entries, and the payloads that the node itself reads.
+    Head,
+    /// Only the record's [`Change`].
+    Change,
+}
+
 /// A record without its body.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Record {
     pub(super) group: GroupId,
     pub(super) change: Change,
+    pub(super) trust: Trust,
     /// The record's range of bytes in its segment.
     pub(super) start: u64,
     pub(super) end: u64,
@@ -66,6 +89,20 @@ pub(super) struct Header {
     kind: u8,
     body_bytes: u32,
     body_checksum: u32,
+    /// 0 in other records than those of entries, and in those that 0.2.0 has written.
+    head_checksum: u16,
+}
+
+/// Returns the checksum of the head of `body`, which is the encoding of `entries`. It is never 0.
+fn head_checksum(body: &[u8], entries: &Entries) -> u16 {
+    let mut hasher = crc32fast::Hasher::new();
+    hasher.update(&body[..body.len() - entries.len_bytes() as usize]);
+    for stored in entries.iter().filter(|stored| stored.entry.kind.is_mark()) {
+        hasher.update(&stored.entry.payload);
+    }
+
+    let checksum = hasher.finalize();
+    ((checksum ^ checksum >> 16) as u16).max(1)
 }
 
 fn header_checksum(key: u64, offset: u64, header: &[u8]) -> u32 {
@@ -94,6 +131,7 @@ impl Header {
             kind: bytes[field::KIND],
             body_bytes: u32_at(field::BODY_BYTES.start),
             body_checksum: u32_at(field::BODY_CHECKSUM.start),
+            head_checksum: u32_at(field::HEAD_CHECKSUM.start) as u16,
         })
     }
 
@@ -103,13 +141,9 @@ impl Header {
     }
 
     /// Verifies the record at the start of `bytes`, and returns it with its state or encoded
-    /// entries.
+    /// entries. Returns `None` if the record is incomplete, or so corrupt that its effect is unknown.
     pub(super) fn record<'a>(&self, bytes: &'a [u8]) -> Option<(Record, &'a [u8])> {
         let padded = bytes.get(HEADER_BYTES..usize::try_from(self.record_bytes()).ok()?)?;
-        if crc32fast::hash(padded) != self.body_checksum {
-            return None;
-        }
-
         let body = &padded[..self.body_bytes as usize];
         let index = |at| LogIndex(u64_at(body, at));
         let (change, data) = match self.kind {
@@ -121,8 +155,39 @@ impl Header {
             _ => return None,
         };
 
+        let trust = match change {
+            _ if crc32fast::hash(padded) == self.body_checksum => Trust::Everything,
+            Change::State => Trust::Change,
+            Change::Entries(first, last) => self.trust_in_entries(body, first, last)?,
+            Change::Remove | Change::Truncate(_) | Change::Compact(_) => return None,
+        };
+
         let end = self.offset + self.record_bytes();
-        Some((Record { group: self.group, change, start: self.offset, end }, data))
+        Some((Record { group: self.group, change, trust, start: self.offset, end }, data))
+    }
+
+    /// Judges a corrupt `body` that claims to hold the entries from `first` to `last`.
+    fn trust_in_entries(&self, body: &[u8], first: LogIndex, last: LogIndex) -> Option<Trust> {
+        let is_possible =
+            LogIndex::ZERO < first && first <= last && last.since(first) < PIECE_ENTRIES;
+        // The encoding states the range again, unless it is the corrupt part.
+        let Ok(entries) = decode_entries(Bytes::copy_from_slice(&body[RANGE_BYTES..])) else {
+            return is_possible.then_some(Trust::Change);
+        };
+        if entries.first() != Some(first) || entries.last()?.index != last {
+            return None;
+        }
+
+        let has_head = head_checksum(body, &entries) == self.head_checksum;
+        Some(if has_head { Trust::Head } else { Trust::Change })
+    }
+
+    /// Returns whether this record was written with exactly these `entries`.
+    pub(super) fn was_written_with(&self, entries: &Entries) -> bool {
+        let mut body = Vec::new();
+        put_entries(entries, &mut body);
+        body.resize(body.len().next_multiple_of(ALIGNMENT), 0);
+        crc32fast::hash(&body) == self.body_checksum
     }
 }
 
@@ -171,11 +236,13 @@ impl Save {
     pub(super) fn add_entries(&mut self, group: GroupId, entries: &Entries) {
         for piece in pieces(entries) {
             let Some((first, last)) = piece.first().zip(piece.last()) else { continue };
+            let start = self.bytes.len();
+            let mut checksum = 0;
             self.add(group, ENTRIES, Change::Entries(first, last.index), |out| {
-                put_index(first, out);
-                put_index(last.index, out);
-                encode_entries(&piece, out);
+                put_entries(&piece, out);
+                checksum = head_checksum(&out[start + HEADER_BYTES..], &piece);
             });
+            self.bytes[start..][field::HEAD_CHECKSUM].copy_from_slice(&checksum.to_le_bytes());
         }
     }
 
@@ -194,7 +261,13 @@ impl Save {
         header[field::GROUP].copy_from_slice(&group.0.to_le_bytes());
 
         let end = self.bytes.len() as u64;
-        self.records.push(Record { group, change, start: start as u64, end });
+        self.records.push(Record {
+            group,
+            change,
+            trust: Trust::Everything,
+            start: start as u64,
+            end,
+        });
     }
 
     /// Completes the headers for a write at `offset` of the segment with `key`.
@@ -211,6 +284,12 @@ impl Save {
             header[field::CHECKSUM].copy_from_slice(&checksum.to_le_bytes());
         }
     }
+}
+
+fn put_entries(entries: &Entries, out: &mut Vec<u8>) {
+    put_index(entries.first().unwrap_or_default(), out);
+    put_index(entries.last().unwrap_or_default().index, out);
+    encode_entries(entries, out);
 }
 
 fn put_index(index: LogIndex, out: &mut Vec<u8>) {

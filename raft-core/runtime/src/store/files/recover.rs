@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{
     index::Index,
-    record::{ALIGNMENT, HEADER_BYTES, Header},
+    record::{ALIGNMENT, HEADER_BYTES, Header, Trust},
     segment::{RECORDS_START, Segment, SegmentName, Series},
 };
 use crate::store::{
@@ -46,7 +46,7 @@ pub(super) fn recover(series: &Series, extent: Extent) -> Result<Recovered, Stor
     while segment.number < extent.last {
         let next = series.open(segment.number + 1)?;
         segment.file.read_into(0, next.previous_end, &mut bytes)?;
-        let Replayed { end, valid_end } = replay(&segment, &bytes, &mut index);
+        let Replayed { end, valid_end } = replay(&segment, &bytes, u64::MAX, &mut index);
         if end != next.previous_end {
             return Err(segment.corrupt_record(valid_end));
         }
@@ -62,7 +62,8 @@ pub(super) fn recover(series: &Series, extent: Extent) -> Result<Recovered, Stor
 
     let len = if extent.is_clean { extent.len } else { size - size % ALIGNMENT as u64 };
     segment.file.read_into(0, len, &mut bytes)?;
-    let Replayed { end, valid_end } = replay(&segment, &bytes, &mut index);
+    let durable_end = if extent.is_clean { u64::MAX } else { extent.end };
+    let Replayed { end, valid_end } = replay(&segment, &bytes, durable_end, &mut index);
     if extent.is_clean && end > extent.end {
         return Err(older_manifest(series, segment.number));
     }
@@ -106,14 +107,23 @@ fn find_leftovers(series: &Series, extent: Extent) -> Result<Vec<u64>, StoreErro
     Ok(numbers)
 }
 
-/// Applies the complete saves in `bytes`, the contents of `segment`.
-fn replay(segment: &Segment, bytes: &[u8], index: &mut Index) -> Replayed {
+/// Applies the complete saves in `bytes`, the contents of `segment`. A save from `durable_end` on may be
+/// torn.
+fn replay(segment: &Segment, bytes: &[u8], durable_end: u64, index: &mut Index) -> Replayed {
     let mut end = RECORDS_START;
     let mut valid_end = RECORDS_START;
     let mut save = Vec::new();
 
     let records = bytes.get(RECORDS_START as usize..).unwrap_or_default();
     for (header, record, _) in segment.records(RECORDS_START, records).map_while(Result::ok) {
+        let may_be_torn = record.trust != Trust::Everything && end >= durable_end;
+        if may_be_torn && is_torn(segment, bytes, end, record.start) {
+            break;
+        }
+        if !index.is_plausible(&record, &save) {
+            break;
+        }
+
         valid_end = record.end;
         save.push(record);
         if header.is_last {

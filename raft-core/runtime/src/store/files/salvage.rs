@@ -4,7 +4,7 @@ use bytes::Bytes;
 use raft_core::GroupId;
 
 use super::{
-    record::Change,
+    record::{Change, Trust},
     recover::recover,
     segment::{RECORDS_START, Segment, Series},
 };
@@ -13,8 +13,8 @@ use crate::store::{
     manifest::{Extent, Manifest},
 };
 
-/// Returns the newest state record of `group`. Fails unless all records from the start of its segment to
-/// the end of the log are intact, because a corrupt one may be newer.
+/// Returns the newest state record of `group`. Fails unless the effect of every record from the start of
+/// its segment to the end of the log is known, because a corrupt one may be newer.
 pub(in crate::store) fn salvage_state(
     opening: &Opening,
     group: GroupId,
@@ -43,8 +43,14 @@ fn last_state(segment: &Segment, end: u64, group: GroupId) -> Result<Option<Byte
     for item in segment.records(RECORDS_START, &bytes) {
         let (_, record, data) = item?;
         if record.group == group && record.change == Change::State {
-            state = Some(data);
+            state = Some((record, data));
         }
     }
-    Ok(state.map(Bytes::copy_from_slice))
+
+    match state {
+        Some((record, _)) if record.trust != Trust::Everything => {
+            Err(segment.corrupt_record(record.start))
+        }
+        state => Ok(state.map(|(_, data)| Bytes::copy_from_slice(data))),
+    }
 }

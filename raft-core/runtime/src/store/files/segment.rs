@@ -112,7 +112,8 @@ impl Segment {
     }
 
     /// Verifies the records in `bytes`, which were read from `offset`, and returns each with its
-    /// data. The last item is an error if the bytes do not end with a valid record.
+    /// data, which may be corrupt. The last item is an error if the bytes do not end with a record whose
+    /// effect is known.
     pub(super) fn records<'a>(
         &'a self,
         mut offset: u64,

@@ -4,7 +4,7 @@ use super::{
     Log,
     filler::Filler,
     initial_len,
-    record::{HEADER_BYTES, Header},
+    record::{Change, HEADER_BYTES, Header, Trust},
     segment::RECORDS_START,
 };
 use crate::store::{StoreError, dir::unless_busy};
@@ -102,12 +102,16 @@ impl Log {
     }
 
     /// Copies the live records of `segment` to the newest segment. Returns `false` if that must
-    /// wait, for example because the disk is full.
+    /// wait, for example because the disk is full or corrupt entries have yet to be replaced.
     fn copy_forward(&mut self, segment: u64) -> Result<bool, StoreError> {
+        if self.has_gap_in(segment) {
+            return Ok(false);
+        }
+
         let has_room = match self.collect_live(segment) {
             Ok(()) if self.save.records.is_empty() => return Ok(true),
             Ok(()) => self.reserve(self.save.bytes.len() as u64)?.is_ok(),
-            Err(error) if error.is_corruption() => return Err(error),
+            Err(error) if error.is_corruption() && !self.has_gap_in(segment) => return Err(error),
             Err(_) => false,
         };
 
@@ -116,6 +120,10 @@ impl Log {
         }
         self.save.clear();
         Ok(has_room)
+    }
+
+    fn has_gap_in(&mut self, segment: u64) -> bool {
+        self.index.gaps().iter().any(|gap| gap.segment == segment)
     }
 
     /// Adds the live state records and entries of `segment` to the next save.
@@ -137,7 +145,10 @@ impl Log {
             self.save.add_state(group, &state);
         }
         for (group, span) in spans {
-            let entries = self.read_span(group, span)?;
+            let entries = self.read_span(group, span, span.first)?;
+            if entries.last().is_none_or(|last| last.index < span.last) {
+                return Err(self.missing(span, span.first.plus(entries.len())));
+            }
             self.save.add_entries(group, &entries);
         }
         Ok(())
@@ -161,9 +172,20 @@ impl Log {
             let first_bytes = header.ok_or_else(|| segment.corrupt_record(start))?.record_bytes();
             let bytes = segment.file.read(start, first_bytes.max(SCRUB_BYTES).min(end - start))?;
             // An invalid record may only be incomplete. The next step starts with it and decides.
-            let last = segment.records(start, &bytes).map_while(Result::ok).last();
-            let (_, last, _) = last.ok_or_else(|| segment.corrupt_record(start))?;
-            offset = last.end;
+            for (_, record, _) in segment.records(start, &bytes).map_while(Result::ok) {
+                let state = self.index.groups.get(&record.group).and_then(|group| group.state);
+                let is_newest_state = record.change == Change::State
+                    && state.is_some_and(|state| state.contains(number, &record));
+                if is_newest_state && record.trust != Trust::Everything {
+                    return Err(segment.corrupt_record(record.start));
+                }
+
+                self.index.note_if_corrupt(number, record);
+                offset = record.end;
+            }
+            if offset == start {
+                return Err(segment.corrupt_record(start));
+            }
         }
 
         self.scrub_position = if offset < end {

@@ -23,6 +23,7 @@ impl<A: Application> World<'_, A> {
 
         self.servers.iter().all(|server| is_fully_repaired(server, configuration))
             && self.have_members_caught_up(leader)
+            && self.have_members_repaired_their_entries()
     }
 
     /// Returns whether every member that stores data is running, has the same last entry as

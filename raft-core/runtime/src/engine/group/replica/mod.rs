@@ -298,6 +298,11 @@ fn explain(halted: Halted) -> Error {
              again"
                 .into()
         }
+        Halted::Node(HaltReason::CommittedConflict { index }) => format!(
+            "the leader lacks entry {index}, which this server knows to be committed, so other members \
+             have lost data. This directory may have the last copy, and keeps it; \
+             docs/operate/repair.md has the steps"
+        ),
         halted => halted.to_string(),
     })
 }

@@ -244,6 +244,7 @@ impl Host {
         match control {
             Control::Greeting(greeting) => self.on_greeting(from, *greeting)?,
             Control::Comparison(frame) => self.on_comparison(now, network, from, frame),
+            Control::Entries(frame) => self.on_entries_frame(now, network, from, frame),
             Control::Acknowledged(reminder) => {
                 let loss = match self.dispatch(now, network) {
                     Some(mut groups) if is_named(reminder.group) => {

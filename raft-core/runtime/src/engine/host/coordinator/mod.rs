@@ -8,10 +8,12 @@
 //! | `refresh` | following changes of the members and the peers |
 //! | `entering` | joining the cluster, also after a removal or the loss of the disk |
 //! | `readiness` | the reasons why the server is not ready |
+//! | `entries` | repairing single corrupt entries |
 //! | `replacement` | exchanging the replicas during a repair |
 
 mod connections;
 mod entering;
+mod entries;
 mod frames;
 mod readiness;
 mod refresh;
@@ -28,6 +30,7 @@ use super::{
     clients::Clients,
     configured::Configured,
     disk::{DiskDone, DiskResult},
+    entry_repair::EntryRepair,
     greeter::Greeter,
     groups::{Dispatch, Groups, HostState},
     isolation::Isolation,
@@ -95,6 +98,7 @@ pub(in crate::engine) struct Host {
     raises_restored: bool,
     configured: Configured,
     repair: Repair,
+    entry_repair: EntryRepair,
     damaged: DamagedPeers,
 
     isolation: Isolation,
@@ -153,6 +157,7 @@ impl Host {
             resources: &self.resources,
             clients: &self.clients,
             repair: &self.repair,
+            entry_repair: &self.entry_repair,
             record: &self.record,
             damaged: &self.damaged,
             is_held: self.is_held(),
@@ -215,6 +220,7 @@ impl Host {
             self.resources.peers.deadline(),
             self.next_refresh(),
             self.removals.deadline(),
+            self.entry_repair.deadline(),
             self.groups().and_then(Groups::deadline),
         ])
     }
@@ -264,6 +270,7 @@ impl Host {
             self.note(Defence::SnapshotCorrupt);
             self.replace_snapshot(now, network, group, file);
         }
+        self.repair_entries(now, network)?;
 
         self.needs_refresh |= self.next_refresh().is_some_and(|at| at <= now);
         self.needs_refresh |= self.isolation.update(now, self.main.node());
@@ -442,7 +449,13 @@ impl Host {
                     self.needs_refresh = true;
                 }
             }
-            DiskDone::Scrubbed | DiskDone::Replaced(_) | DiskDone::Other => {}
+            DiskDone::Scrubbed(corrupt) => {
+                self.entry_repair.on_found(corrupt, &mut self.resources.outbox);
+            }
+            DiskDone::Entries(done) => {
+                self.entry_repair.on_done(done, &mut self.resources.lend(now, network));
+            }
+            DiskDone::Replaced(_) | DiskDone::Other => {}
         }
     }
 
@@ -514,6 +527,9 @@ impl Host {
             let Resources { disk, outbox, .. } = &mut self.resources;
             let record = self.record.encode();
             outbox.run(disk.close(|save: &mut Save| save.set_host_record(record)));
+        } else if self.main.has_committed_conflict() && !self.repair.has_next_step() {
+            // Without its commit index, the next run would truncate the last copy of the entry.
+            self.resources.outbox.run(self.resources.disk.close(|_| {}));
         }
     }
 

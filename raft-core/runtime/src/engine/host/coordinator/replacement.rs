@@ -79,6 +79,7 @@ impl Host {
     pub(super) fn begin_waiting(&mut self, damage: &StoreError) {
         self.repair.on_stand_in_started(damage, &mut self.record, &mut self.resources.outbox);
         self.bootstrap = None;
+        self.entry_repair.clear();
         if let Some(observer) = &mut self.observer {
             observer.on_damage();
         }

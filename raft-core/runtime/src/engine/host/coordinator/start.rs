@@ -23,6 +23,7 @@ use crate::{
             clients::Clients,
             configured::Configured,
             disk::Disk,
+            entry_repair::EntryRepair,
             greeter::Greeter,
             groups::Groups,
             join_check::JoinCheck,
@@ -78,6 +79,12 @@ impl Host {
         own.options.validate().map_err(|error| Error::Config(error.to_string()))?;
 
         let may_repair = own.repairs && storage.is_repairable();
+        if may_repair {
+            storage.allow_corrupt_entries();
+        }
+        // The start compacts those that a snapshot covers, but they must be reported too.
+        let corrupt = storage.corrupt_entries();
+
         let schema = Schema::shared::<F>();
         let needs_initial = may_repair || schema.has_serde_state();
         let initial = if needs_initial { capture_initial(&machine) } else { None };
@@ -105,7 +112,7 @@ impl Host {
             dir: storage.path(),
             journal: server.journal(),
             snapshot: machine.provenance(),
-            read: |group, first| storage.read_from(group, first),
+            read: |group, first| storage.read_intact(group, first),
         };
         let types = stored_record.recorded_types().succeed::<F>(&schema, &mut data)?;
         let has_only_cbor = schema.logs_with_serde && data.has_only_cbor()?;
@@ -134,7 +141,12 @@ impl Host {
         }
 
         let greeter = Greeter::new(settings.cluster.clone(), random.random());
-        Self::assemble(greeter, own, storage, Box::new(group), repair, startup, unix_ms)
+        let mut host =
+            Self::assemble(greeter, own, storage, Box::new(group), repair, startup, unix_ms)?;
+        if damage.is_none() {
+            host.entry_repair.on_found(corrupt, &mut host.resources.outbox);
+        }
+        Ok(host)
     }
 
     /// Creates the parts around the main replica. Fails if its data is corrupt beyond repair.
@@ -152,6 +164,7 @@ impl Host {
         let damage = storage.damage().cloned();
         let log_end = group.node().last().index;
 
+        let entry_repair = EntryRepair::new(own.repairs && storage.is_repairable());
         let configured = Configured::new(&own);
         let removals = Removals::new(&record, own.has_certificate.then_some(unix_ms));
         let stored_addresses = saved_record.addresses.clone();
@@ -180,6 +193,7 @@ impl Host {
             raises_restored: own.starts_at_newest_version,
             configured,
             repair,
+            entry_repair,
             damaged: Default::default(),
             isolation: Default::default(),
             leadership: Default::default(),

@@ -130,7 +130,7 @@ impl<F: Format + Replicated + Send> Dormant for Typed<F> {
             dir: directory.path(),
             journal: server.journal(),
             snapshot: machine.provenance(),
-            read: |group, first| lock(&starting.storage).read_from(group, first),
+            read: |group, first| lock(&starting.storage).read_intact(group, first),
         };
         let types = starting.previous.succeed::<F>(&schema, &mut data)?;
         let has_only_cbor = schema.logs_with_serde && data.has_only_cbor()?;

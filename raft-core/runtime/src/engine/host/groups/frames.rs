@@ -178,6 +178,12 @@ impl Dispatch<'_> {
         }
     }
 
+    pub(in crate::engine::host) fn wake(&mut self, group: GroupId) {
+        if let Some(member) = self.table.touch_member(group) {
+            member.on_activity(&mut self.io);
+        }
+    }
+
     pub(in crate::engine::host) fn hand_over(&mut self) {
         self.table.hand_over(&mut self.io);
     }

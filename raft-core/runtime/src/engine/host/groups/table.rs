@@ -347,10 +347,10 @@ impl Table {
         self.retirement = None;
 
         for entry in self.entries.values_mut() {
-            if let Some(member) = entry.member_mut()
-                && !member.is_idle()
-            {
-                member.end(io);
+            match entry.member_mut() {
+                Some(member) if member.is_idle() => member.replica.save_commit(io.disk),
+                Some(member) => member.end(io),
+                None => {}
             }
         }
         for entry in self.entries.values_mut() {

@@ -1,0 +1,379 @@
+//! The repair of single corrupt entries, while their replica keeps running and voting.
+//!
+//! This is the protocol-aware recovery of Alagappan and others (FAST 2018). The first corrupt entries of
+//! each group end in one of these ways:
+//!
+//! | situation | result |
+//! |---|---|
+//! | The replica's snapshot covers them. | The log is compacted. |
+//! | A peer has the same positions. | Its copy replaces them. |
+//! | They have been applied. | A new snapshot covers them. |
+//! | The leader has them only in its snapshot. | The replica installs that snapshot. |
+//! | The leader lacks them. | The leader overwrites them, as in any conflict. |
+//! | A quorum lacks them, and this replica leads or campaigns. | They are truncated. |
+
+use std::{collections::BTreeMap, mem};
+
+use raft_core::{
+    Entries, GroupId, Incarnation, Input, Instant, LogIndex, LogPosition, Node, NodeId, Role, Term,
+    wire::{decode_entries, encode_entries},
+};
+
+use super::{
+    disk::DiskDone, outbox::Outbox, peers::Lane, replica::HostedReplica, services::Services,
+};
+use crate::{
+    engine::{
+        Defence, Level,
+        network::{
+            entries::{EntriesFrame, EntriesMessage},
+            frame::Control,
+        },
+    },
+    store::{CorruptEntries, EntryCopy, Storage, StoreError},
+};
+
+/// The most reads and repairs in flight. Further messages are dropped, because each round repeats them.
+const JOBS_MAX: usize = 16;
+/// How long a replica waits for a copy before it tries a costlier way, in maximum election timeouts.
+const COPY_TIMEOUTS: u64 = 2;
+/// The pause between two looks at a group whose replica does not run.
+const STOPPED_PAUSE_NS: u64 = 100_000_000;
+
+type Response = Option<(NodeId, EntriesFrame)>;
+
+/// The result of a job of [`EntryRepair`].
+pub(super) struct Done {
+    corrupt: Vec<CorruptEntries>,
+    response: Response,
+}
+
+pub(super) struct EntryRepair {
+    /// Whether a replica may keep running with corrupt entries that it needs.
+    is_enabled: bool,
+    searches: BTreeMap<GroupId, Search>,
+    jobs: usize,
+}
+
+/// The search for the first corrupt entries of one group.
+struct Search {
+    corrupt: CorruptEntries,
+    /// The first entry that the replica has asked for.
+    wanted: Option<LogPosition>,
+    round_at: Instant,
+    /// When the replica stops relying on a copy alone.
+    overdue_at: Instant,
+    /// The members that lack `wanted`, each with its durable term.
+    lacking: BTreeMap<NodeId, Term>,
+}
+
+impl Search {
+    const fn new(corrupt: CorruptEntries) -> Self {
+        let (round_at, overdue_at) = (Instant(0), Instant(u64::MAX));
+        Self { corrupt, wanted: None, round_at, overdue_at, lacking: BTreeMap::new() }
+    }
+
+    /// Returns whether `node` may truncate the wanted entry, because no leader can have committed it.
+    fn is_lacked_by_quorum(&self, node: &Node) -> bool {
+        let lacks =
+            |member: &NodeId| self.lacking.get(member).is_some_and(|term| *term >= node.term());
+        let is_majority = |voters: &[NodeId]| {
+            2 * voters.iter().filter(|voter| lacks(voter)).count() > voters.len()
+        };
+
+        let configuration = node.configuration_in_force_ref();
+        let has_majority = is_majority(configuration.voters())
+            && (!configuration.is_joint() || is_majority(configuration.outgoing()));
+        // Two voters have no majority without this node, but an entry on one disk is not committed.
+        let is_only_copy = configuration.voters().len() > 1
+            && configuration.members().iter().all(|member| *member == node.id() || lacks(member));
+        has_majority || is_only_copy
+    }
+}
+
+impl EntryRepair {
+    pub(super) const fn new(is_enabled: bool) -> Self {
+        Self { is_enabled, searches: BTreeMap::new(), jobs: 0 }
+    }
+
+    /// Forgets everything, because the store has been replaced.
+    pub(super) fn clear(&mut self) {
+        *self = Self::new(self.is_enabled);
+    }
+
+    /// Returns the first corrupt entries of each group.
+    pub(super) fn corrupt(&self) -> impl Iterator<Item = &CorruptEntries> {
+        self.searches.values().map(|search| &search.corrupt)
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.searches.values().map(|search| search.round_at).min()
+    }
+
+    /// Takes the store's list of all its `corrupt` entries.
+    pub(super) fn on_found(&mut self, mut corrupt: Vec<CorruptEntries>, outbox: &mut Outbox) {
+        let mut earlier = mem::take(&mut self.searches);
+        let had_any = !earlier.is_empty();
+
+        corrupt.dedup_by_key(|corrupt| corrupt.group);
+        for corrupt in corrupt {
+            let search = match earlier.remove(&corrupt.group) {
+                Some(search) if search.corrupt == corrupt => search,
+                Some(search) if search.corrupt.last == corrupt.last => Search::new(corrupt),
+                _ => {
+                    let line = format!(
+                        "{corrupt}. Unless a snapshot covers the damage, this server fetches a copy \
+                         from its peers. Check the disk"
+                    );
+                    outbox.note(Defence::EntriesCorrupt);
+                    outbox.log(Level::Warn, line);
+                    Search::new(corrupt)
+                }
+            };
+            self.searches.insert(search.corrupt.group, search);
+        }
+
+        if had_any && self.searches.is_empty() {
+            outbox.note(Defence::EntriesRepaired);
+            outbox.log(Level::Info, "the log no longer has corrupt entries".into());
+        }
+    }
+
+    /// Returns the groups that need a call of [`EntryRepair::run_round`].
+    pub(super) fn take_due(&mut self, now: Instant) -> Vec<GroupId> {
+        let mut due = Vec::new();
+        for (group, search) in self.searches.iter_mut().filter(|(_, search)| search.round_at <= now)
+        {
+            search.round_at = now.plus(STOPPED_PAUSE_NS);
+            due.push(*group);
+        }
+        due
+    }
+
+    /// Takes the next step for the corrupt entries of `replica`.
+    ///
+    /// # Errors
+    /// Returns the corruption if the replica needs the entries, and has no way to get them.
+    pub(super) fn run_round(
+        &mut self,
+        replica: &mut HostedReplica,
+        services: &mut Services<'_>,
+    ) -> Result<(), StoreError> {
+        let now = services.now;
+        let Some(search) = self.searches.get_mut(&replica.id) else { return Ok(()) };
+        let CorruptEntries { first, last, .. } = search.corrupt;
+        let options = replica.node().options();
+        let timeout_ns = options.election_max_ns.saturating_mul(COPY_TIMEOUTS);
+        search.round_at = now.plus(options.heartbeat_ns);
+
+        let covered = covered_index(replica.node());
+        if first <= covered {
+            replica.step(now, Input::EntriesLost(last.min(covered)));
+        }
+
+        let node = replica.node();
+        let first = first.max(covered.next());
+        let term = node.term_at(first).filter(|_| first <= last && last <= node.durable());
+        let Some(wanted) = term.map(|term| LogPosition::new(term, first)) else {
+            // A pending write compacts or truncates the entries.
+            self.start(services, |_| Ok(None));
+            return Ok(());
+        };
+        if !self.is_enabled {
+            return Err(search.corrupt.to_error());
+        }
+
+        if search.wanted.replace(wanted) != Some(wanted) {
+            search.lacking.clear();
+            search.overdue_at = now.plus(timeout_ns);
+        }
+
+        let bytes_max = u64::from(services.network.limits().frame_bytes_max / 2);
+        let mut peers = node.configuration_in_force_ref().members();
+        peers.retain(|peer| *peer != node.id());
+        for peer in &peers {
+            let message = EntriesMessage::Request { last, bytes_max };
+            send(*peer, EntriesFrame { origin: node.origin(), first: wanted, message }, services);
+        }
+
+        if now < search.overdue_at {
+            return Ok(());
+        } else if last <= node.applied() {
+            search.overdue_at = now.plus(timeout_ns);
+            replica.step(now, Input::TakeSnapshot);
+        } else if peers.is_empty() || has_older_leader(node, services) {
+            return Err(search.corrupt.to_error());
+        } else if node.role() == Role::Leader {
+            search.overdue_at = now.plus(timeout_ns);
+            replica.hand_over_to_further(now, services.peers);
+        }
+        Ok(())
+    }
+
+    pub(super) fn on_frame(
+        &mut self,
+        from: NodeId,
+        frame: EntriesFrame,
+        replica: &mut HostedReplica,
+        services: &mut Services<'_>,
+    ) {
+        let EntriesFrame { origin, first, message } = frame;
+        if origin != replica.node().origin() {
+            return;
+        }
+        if let EntriesMessage::Request { last, bytes_max } = message {
+            self.respond(from, first, last, bytes_max, replica, services);
+            return;
+        }
+
+        let now = services.now;
+        let node = replica.node();
+        let Some(search) = self.searches.get_mut(&origin.group) else { return };
+        // After a truncation, the node has other entries than the store until they are durable.
+        let is_stored = search.corrupt.last <= node.durable() && has_entry(node, first);
+        if search.wanted != Some(first) || !is_stored {
+            return;
+        }
+
+        match message {
+            EntriesMessage::Copy { entries, is_intact } => {
+                let entries = decode_entries(entries).unwrap_or_default();
+                let entries = matching_prefix(&entries, node, search.corrupt.last);
+                let copy = EntryCopy { entries, is_intact };
+                self.start(services, move |storage| {
+                    storage.repair_entries(origin.group, copy).map(|()| None)
+                });
+            }
+            EntriesMessage::Covered(index) => {
+                let is_needed = node.leader_hint() == Some(from) && search.overdue_at <= now;
+                if is_needed
+                    && replica.step(now, Input::EntriesLost(index.min(search.corrupt.last)))
+                {
+                    services.outbox.note(Defence::EntriesFromSnapshot);
+                }
+            }
+            EntriesMessage::Lacking { incarnation, term } => {
+                // Another disk of the voter may have had the entry.
+                let listed = node.configuration_in_force_ref().incarnation(from);
+                if listed == incarnation || listed == Incarnation(0) {
+                    search.lacking.insert(from, term);
+                }
+
+                if search.is_lacked_by_quorum(node)
+                    && replica.step(now, Input::DiscardEntries(first))
+                {
+                    let line = format!(
+                        "a quorum lacks the corrupt entry {}, so it was never committed and is dropped",
+                        first.index
+                    );
+                    services.outbox.note(Defence::EntriesDiscarded);
+                    services.outbox.log(Level::Info, line);
+                }
+            }
+            EntriesMessage::Request { .. } => {}
+        }
+    }
+
+    fn respond(
+        &mut self,
+        to: NodeId,
+        first: LogPosition,
+        last: LogIndex,
+        bytes_max: u64,
+        replica: &HostedReplica,
+        services: &mut Services<'_>,
+    ) {
+        let node = replica.node();
+        let origin = node.origin();
+        let frame = move |message| EntriesFrame { origin, first, message };
+
+        if first.index > node.log_base().index && !has_entry(node, first) {
+            if node.can_vote() && !replica.is_blank() {
+                let (incarnation, term) = (replica.incarnation(), node.durable_term());
+                send(to, frame(EntriesMessage::Lacking { incarnation, term }), services);
+            }
+            return;
+        }
+
+        let covered = covered_index(node);
+        self.start(services, move |storage| {
+            let copy = storage.read_copy(origin.group, first.index, last, bytes_max)?;
+            let message = match copy.filter(|copy| starts_with_data(&copy.entries, first)) {
+                Some(copy) => {
+                    let mut entries = Vec::new();
+                    encode_entries(&copy.entries, &mut entries);
+                    EntriesMessage::Copy { entries: entries.into(), is_intact: copy.is_intact }
+                }
+                None if first.index <= covered => EntriesMessage::Covered(covered),
+                None => return Ok(None),
+            };
+            Ok(Some((to, frame(message))))
+        });
+    }
+
+    /// Runs `job` on the log, and then looks up the corrupt entries again.
+    fn start(
+        &mut self,
+        services: &mut Services<'_>,
+        job: impl FnOnce(&mut Storage) -> Result<Response, StoreError> + Send + 'static,
+    ) {
+        if self.jobs >= JOBS_MAX {
+            return;
+        }
+
+        self.jobs += 1;
+        services.outbox.run(services.disk.on_storage(move |storage| {
+            let response = job(storage)?;
+            Ok(DiskDone::Entries(Done { corrupt: storage.corrupt_entries(), response }))
+        }));
+    }
+
+    pub(super) fn on_done(&mut self, done: Done, services: &mut Services<'_>) {
+        self.jobs -= 1;
+        self.on_found(done.corrupt, services.outbox);
+        if let Some((to, frame)) = done.response {
+            send(to, frame, services);
+        }
+    }
+}
+
+fn send(to: NodeId, frame: EntriesFrame, services: &mut Services<'_>) {
+    if services.peers.extension(to).is_some() {
+        services.send(to, Lane::Bulk, &Control::Entries(frame).encode());
+    }
+}
+
+fn covered_index(node: &Node) -> LogIndex {
+    node.snapshot().map_or_default(|snapshot| snapshot.index())
+}
+
+fn has_entry(node: &Node, position: LogPosition) -> bool {
+    node.term_at(position.index) == Some(position.term)
+}
+
+/// Returns whether the leader runs 0.2.0 or an earlier release, which ignores requests for entries.
+fn has_older_leader(node: &Node, services: &Services<'_>) -> bool {
+    let peers = services.peers;
+    let leader = node.leader_hint().filter(|leader| peers.greeting(*leader).is_some());
+    leader.is_some_and(|leader| peers.version_with_rules(leader).is_none())
+}
+
+/// Returns whether `entries` start at `first` with more than the digest that a witness stores.
+fn starts_with_data(entries: &Entries, first: LogPosition) -> bool {
+    entries
+        .iter()
+        .next()
+        .is_some_and(|stored| stored.position == first && !stored.entry.kind.is_stub())
+}
+
+/// Returns the first of a peer's `entries` up to `last` that `node` has too. Equal positions imply equal
+/// entries (thesis §3.5).
+fn matching_prefix(entries: &Entries, node: &Node, last: LogIndex) -> Entries {
+    let prefix = entries.iter().take_while(|stored| {
+        stored.position.index <= last
+            && has_entry(node, stored.position)
+            && !stored.entry.kind.is_stub()
+    });
+    Entries::collect(prefix.map(|stored| (stored.position, stored.entry.clone())))
+        .unwrap_or_default()
+}

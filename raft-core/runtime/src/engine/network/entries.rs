@@ -1,0 +1,26 @@
+//! The messages with which a replica gets copies of its corrupt entries from its peers.
+
+use bytes::Bytes;
+use raft_core::{Incarnation, LogIndex, LogPosition, Origin, Term};
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::engine) struct EntriesFrame {
+    /// The history in which a position identifies an entry.
+    pub(in crate::engine) origin: Origin,
+    /// The first of the entries.
+    pub(in crate::engine) first: LogPosition,
+    pub(in crate::engine) message: EntriesMessage,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::engine) enum EntriesMessage {
+    /// Asks for the entries up to `last`, with payloads of at most `bytes_max` unless there is only one.
+    Request { last: LogIndex, bytes_max: u64 },
+    /// Supplies encoded entries. Unless they are intact, only their positions are certain.
+    Copy { entries: Bytes, is_intact: bool },
+    /// The sender's snapshot covers the entries up to this index, and its log has no copy of the first.
+    Covered(LogIndex),
+    /// The sender's disk has a vote and lacks the entry, and accepts no entries from a term below `term`.
+    Lacking { incarnation: Incarnation, term: Term },
+}

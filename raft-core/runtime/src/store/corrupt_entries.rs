@@ -1,0 +1,88 @@
+//! Running with entries that are corrupt in the store, until they are replaced or compacted.
+
+use raft_core::{Entries, GroupId, LogIndex};
+
+use super::{CorruptEntries, EntryCopy, Storage, Store, StoreError, dir::PIECE_BYTES};
+
+/// Returns the corrupt entries that `store` has found, in the order of their groups and indexes.
+pub(super) fn found_in(store: &mut dyn Store) -> Vec<CorruptEntries> {
+    store.as_files().map_or_default(|files| files.corrupt_entries())
+}
+
+/// Returns the known corrupt entries that include the one at `index`.
+pub(super) fn found_at(
+    store: &mut dyn Store,
+    group: GroupId,
+    index: LogIndex,
+) -> Option<CorruptEntries> {
+    let has_index = |corrupt: &CorruptEntries| (corrupt.first..=corrupt.last).contains(&index);
+    found_in(store).into_iter().filter(|corrupt| corrupt.group == group).find(has_index)
+}
+
+/// Like [`Store::read`], but also returns corrupt entries if their positions are intact.
+pub(super) fn read_copy(
+    store: &mut dyn Store,
+    group: GroupId,
+    first: LogIndex,
+    last: LogIndex,
+    bytes_max: u64,
+) -> Result<EntryCopy, StoreError> {
+    if let Some(files) = store.as_files() {
+        return files.read_copy(group, first, last, bytes_max);
+    }
+    store.read(group, first, last, bytes_max).map(|entries| EntryCopy { entries, is_intact: true })
+}
+
+/// Returns whether a read of `group` from `first` has failed at known corrupt entries. The log may start
+/// after `first`.
+pub(super) fn explains_failure(store: &mut dyn Store, group: GroupId, first: LogIndex) -> bool {
+    found_in(store).iter().any(|corrupt| corrupt.group == group && corrupt.last >= first)
+}
+
+impl Storage {
+    /// Lets a replica that has peers start with corrupt entries. Call this before any replica starts.
+    pub(crate) const fn allow_corrupt_entries(&mut self) {
+        self.allows_corrupt_entries = true;
+    }
+
+    pub(crate) fn corrupt_entries(&mut self) -> Vec<CorruptEntries> {
+        found_in(&mut *self.store)
+    }
+
+    /// Returns the next intact entries of `group` from `first`.
+    pub(crate) fn read_intact(
+        &mut self,
+        group: GroupId,
+        mut first: LogIndex,
+    ) -> Result<Entries, StoreError> {
+        while let Some(corrupt) = found_at(self.store()?, group, first) {
+            first = corrupt.last.next();
+        }
+        self.read_from(group, first)
+    }
+
+    /// Reads entries for a peer whose own are corrupt. Returns `None` if this store has no useful copy.
+    pub(crate) fn read_copy(
+        &mut self,
+        group: GroupId,
+        first: LogIndex,
+        last: LogIndex,
+        bytes_max: u64,
+    ) -> Result<Option<EntryCopy>, StoreError> {
+        let store = self.store()?;
+        match read_copy(store, group, first, last, bytes_max.min(PIECE_BYTES)) {
+            Ok(copy) => Ok(Some(copy)),
+            Err(_) if explains_failure(store, group, first) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Replaces corrupt entries with the help of a peer's `copy`, which must have the same terms.
+    pub(crate) fn repair_entries(
+        &mut self,
+        group: GroupId,
+        copy: EntryCopy,
+    ) -> Result<(), StoreError> {
+        self.write(|store| store.as_files().map_or(Ok(()), |files| files.repair(group, copy)))
+    }
+}

@@ -1,0 +1,164 @@
+//! Corrupt payloads of single entries, and committed entries that a later leader lacks.
+
+use std::{
+    fs,
+    io::{Seek, SeekFrom, Write},
+    time::Duration,
+};
+
+use raft_runtime::{Health, ReadLevel};
+
+use crate::{
+    cluster::{Cluster, ELECTION_TIMEOUT, Kind, wait_until},
+    list::List,
+};
+
+fn without_snapshots(writes: u32) -> Cluster<List> {
+    let mut cluster = Cluster::new(Kind::Files);
+    cluster.snapshot_entries = 10_000;
+    cluster.start(&[1, 2, 3]);
+    cluster.write(writes);
+    cluster.wait_until_healed();
+    cluster
+}
+
+/// Flips a bit in the stored command of a write. Its `number` counts the intact ones from 1.
+fn corrupt_write(cluster: &Cluster<List>, id: u64, number: usize) {
+    let mut segments: Vec<_> = cluster.contents(id).into_iter().collect();
+    segments.retain(|(name, _)| name.starts_with("journal"));
+    segments.sort_by_key(|(name, _)| (name.len(), name.clone()));
+
+    let is_padding = |bytes: &[u8]| bytes[0] != b'x' && bytes[1..].iter().all(|byte| *byte == b'x');
+    let mut commands = segments.iter().flat_map(|(name, bytes)| {
+        let starts = bytes.windows(301).enumerate().filter(|(_, bytes)| is_padding(bytes));
+        starts.map(move |(at, _)| (name, bytes, at))
+    });
+    let (name, bytes, at) = commands.nth(number - 1).unwrap();
+
+    let mut file = fs::File::options().write(true).open(cluster.directory(id).join(name)).unwrap();
+    file.seek(SeekFrom::Start(at as u64 + 100)).unwrap();
+    file.write_all(&[bytes[at + 100] ^ 1]).unwrap();
+}
+
+fn assert_nothing_was_rebuilt(cluster: &Cluster<List>) {
+    assert_eq!([1, 2, 3].map(|id| cluster.was_rebuilt(id)), [false; 3]);
+}
+
+#[test]
+fn a_majority_repairs_different_entries_without_the_third_server() {
+    let mut cluster = without_snapshots(5);
+    cluster.stop(&[3]);
+    cluster.write(3);
+    cluster.wait_until_healed();
+    cluster.stop(&[1, 2]);
+
+    corrupt_write(&cluster, 1, 8);
+    corrupt_write(&cluster, 1, 2);
+    corrupt_write(&cluster, 2, 7);
+    cluster.start(&[1, 2]);
+    cluster.write(1);
+    cluster.wait_until_healed();
+
+    cluster.start(&[3]);
+    cluster.wait_until_healed();
+    assert_nothing_was_rebuilt(&cluster);
+}
+
+#[test]
+fn the_scrub_replaces_an_entry_that_rots_under_a_running_server() {
+    let mut cluster = without_snapshots(3);
+    let copies = |cluster: &Cluster<List>| {
+        cluster.contents(1).into_values().flatten().filter(|byte| *byte == b'x').count() / 300
+    };
+    let before = copies(&cluster);
+
+    corrupt_write(&cluster, 1, 2);
+    wait_until("the entry was stored again", || copies(&cluster) > before);
+    cluster.stop(&[1, 2, 3]);
+
+    // Without peers, the server can apply only what it has.
+    cluster.start(&[1]);
+    wait_until("n1 applied its log", || {
+        let list =
+            cluster.server(1).read(()).level(ReadLevel::Local).timeout(ELECTION_TIMEOUT).wait();
+        list.is_ok_and(|list| list == cluster.expected())
+    });
+}
+
+#[test]
+fn a_server_waits_for_the_only_intact_copy_and_names_the_entry() {
+    let mut cluster = without_snapshots(4);
+    cluster.stop(&[1, 2, 3]);
+    corrupt_write(&cluster, 1, 2);
+    corrupt_write(&cluster, 2, 2);
+
+    cluster.start(&[1, 2]);
+    wait_until("n1 named its damage", || {
+        let damage = cluster.status(1).and_then(|status| status.damage);
+        damage.is_some_and(|damage| damage.contains("journal-1-") && damage.contains("is corrupt"))
+    });
+    assert_eq!([cluster.health(1), cluster.health(2)], [Health::Damaged; 2]);
+
+    cluster.start(&[3]);
+    cluster.wait_until_healed();
+    assert_nothing_was_rebuilt(&cluster);
+}
+
+#[test]
+fn a_corrupt_entry_that_only_its_leader_has_stored_is_dropped() {
+    let mut cluster = without_snapshots(2);
+    wait_until("n1 led", || cluster.server(1).admin().transfer_to(1).wait().is_ok());
+    cluster.write(1);
+    cluster.wait_until_healed();
+
+    cluster.stop(&[2, 3]);
+    let write = cluster.server(1).write((99, "x".repeat(300)));
+    write.timeout(Duration::from_millis(300)).wait().unwrap_err();
+    cluster.stop(&[1]);
+
+    let stored = cluster.contents(1).into_values().flatten().filter(|byte| *byte == b'x').count();
+    // The leader may have stepped down before the write has reached it.
+    corrupt_write(&cluster, 1, if stored >= 4 * 300 { 4 } else { 3 });
+    cluster.start(&[1, 2, 3]);
+    cluster.write(1);
+    cluster.wait_until_healed();
+    assert_nothing_was_rebuilt(&cluster);
+}
+
+#[test]
+fn an_only_member_starts_if_a_snapshot_covers_the_corrupt_entry() {
+    let mut cluster = Cluster::<List>::new(Kind::Files);
+    let config = |cluster: &Cluster<List>| {
+        let keep_log = |options: &mut raft_core::Options| options.snapshot_keep_entries = 1_000;
+        cluster.config(1).peers([(1, "a")]).options(keep_log)
+    };
+    cluster.start_with(1, config(&cluster)).unwrap();
+    cluster.write(40);
+    cluster.stop(&[1]);
+
+    corrupt_write(&cluster, 1, 3);
+    cluster.start_with(1, config(&cluster)).unwrap();
+    cluster.write(1);
+    cluster.wait_until_healed();
+}
+
+#[test]
+fn a_server_never_truncates_the_last_copy_of_a_committed_write() {
+    let mut cluster = without_snapshots(2);
+    wait_until("n1 led", || cluster.server(1).admin().transfer_to(1).wait().is_ok());
+    let old_image = cluster.contents(2);
+    cluster.stop(&[3]);
+    cluster.write(1);
+    cluster.stop(&[2, 1]);
+
+    cluster.set_contents(2, &old_image);
+    cluster.start(&[2, 3]);
+    cluster.server(2).write((99, String::new())).wait().unwrap();
+
+    // A supervisor starts the server again.
+    for _ in 0..2 {
+        let server = <List as crate::list::Subject>::start(cluster.config(1), &cluster.database(1));
+        let error = server.unwrap().stopped().wait().unwrap_err().to_string();
+        assert!(error.contains("which this server knows to be committed"), "{error}");
+    }
+}
