@@ -7,7 +7,7 @@ use std::{
 
 use raft_core::rsm::Format;
 
-use super::{ClientConfig, Config};
+use super::Config;
 use crate::{Backup, Error, Maintenance, Result};
 
 #[derive(clap::Subcommand)]
@@ -69,8 +69,8 @@ impl Task {
     pub(super) fn prepare(&self, config: &mut Config) -> Maintenance {
         config.server.id = config.id.unwrap_or(config.server.id);
         let mut maintenance = Maintenance::new();
-        // The command blocks its thread, which may be the only one of the application's executor.
-        maintenance.client = ClientConfig { executor: None, ..config.common.clone() };
+        maintenance.dialer.settings = config.common.settings.clone();
+        maintenance.dialer.transport = config.common.transport.clone();
         maintenance.store = config.store.take();
 
         if let Self::Backup { group, .. }

@@ -25,10 +25,11 @@ pub use machine::GroupMachine;
 use raft_core::{NodeId, SnapshotMeta, chunk::SnapshotDigest, rsm::Format};
 use recover::Plan;
 pub use report::{GroupsRecovery, Recovery, Restored, Survivor};
+pub(crate) use running::Dialer;
 use running::OldCluster;
 
 use crate::{
-    Backup, ClientConfig, Error, Result,
+    Backup, Error, Result,
     engine::{cluster_of_hosts, group_of},
     stack::with_large_stack,
     store::{self, BACKUP_MAGIC, BackupData, Fs, OpenStore, OsFs, Part, Stopped, StoreError},
@@ -55,19 +56,17 @@ use crate::{
 #[must_use]
 pub struct Maintenance {
     /// The name of the cluster, and the transport with which a recovery reaches its servers.
-    pub(crate) client: ClientConfig,
+    pub(crate) dialer: Dialer,
     gap: u64,
     pub(crate) group: Option<String>,
     pub(crate) store: Option<Box<dyn OpenStore>>,
 }
 
-impl Default for Maintenance {
-    fn default() -> Self {
-        Self { client: ClientConfig::new(Vec::<String>::new()), gap: 0, group: None, store: None }
-    }
-}
-
 impl Maintenance {
+    pub(crate) const fn with_dialer(dialer: Dialer) -> Self {
+        Self { dialer, gap: 0, group: None, store: None }
+    }
+
     /// Creates the default settings.
     pub fn new() -> Self {
         Self::default()
@@ -75,14 +74,14 @@ impl Maintenance {
 
     /// Sets the name of the cluster that the directories must belong to. The default is `raft`.
     pub fn cluster(mut self, name: impl Into<String>) -> Self {
-        self.client = self.client.cluster(name);
+        self.dialer.settings.cluster = name.into();
         self
     }
 
     /// Sets the transport over which a recovery asks the old members whether they still run. The
     /// default is [`Tcp`](crate::transport::Tcp).
     pub fn transport(mut self, transport: impl Transport) -> Self {
-        self.client = self.client.transport(transport);
+        self.dialer.transport = Arc::new(transport);
         self
     }
 
@@ -275,7 +274,7 @@ impl Maintenance {
     }
 
     fn plan<'n, 'a>(&self, nodes: &'n mut [Stopped<'a>]) -> Result<Plan<'n, 'a>> {
-        let old = OldCluster::new(self.client.clone(), nodes, self.group.is_some());
+        let old = OldCluster::new(self.dialer.clone(), nodes, self.group.is_some());
         let plan = Plan::new(nodes, self.gap)?;
         plan.check_majority_is_lost(&old)?;
         Ok(plan)
@@ -299,7 +298,7 @@ impl Maintenance {
     fn open_part(&self, fs: Arc<dyn Fs>, part: Part<'_>) -> Result<Stopped<'_>> {
         let node = Stopped::open(fs, self.store.as_deref(), part)?;
         // The name also keeps one application from rewriting the data of another.
-        let cluster = &self.client.settings.cluster;
+        let cluster = &self.dialer.settings.cluster;
         let expected = match part {
             Part::Whole => group_of(cluster),
             Part::Hosts | Part::Group(_) => group_of(&cluster_of_hosts(cluster)),

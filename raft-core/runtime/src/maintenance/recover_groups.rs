@@ -61,7 +61,7 @@ impl Maintenance {
 
     /// Fails if any other host runs with its data, because even one can be the majority of a group.
     fn check_stopped(&self, hosts: &[Stopped<'_>]) -> Result<()> {
-        let old = OldCluster::new(self.client.clone(), hosts, true);
+        let old = OldCluster::new(self.dialer.clone(), hosts, true);
         let running = old.running(None)?;
         let intact = running.intact.iter().map(|(id, address)| format!("{id} at {address}"));
         let all: Vec<_> = intact.chain(running.denied.into_values()).collect();

@@ -1,16 +1,35 @@
 //! Asking the members of the old cluster whether they still run, before a recovery replaces it.
 
-use std::{cell::OnceCell, collections::BTreeMap, time::Duration};
+use std::{cell::OnceCell, collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
-use raft_core::{ClusterId, NodeId, Role, client::protocol::Book};
+use raft_core::{ClusterId, NodeId, Role, Term, client::protocol::Book};
 
 use crate::{
-    Admin, ClientConfig, Error, GroupInfo, Health, Result, Runtime, connect_with,
-    engine::recorded_addresses, replicated::Stateless, request::status::Probed, store::Stopped,
+    Admin, Error, GroupInfo, Health, Result, Runtime,
+    engine::{Settings, recorded_addresses},
+    replicated::Stateless,
+    request::status::Probed,
+    store::Stopped,
+    transport::Transport,
 };
 
 /// How long a server may be silent before it counts as lost.
 const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The means of reaching the servers of a cluster. The shell supplies the functions, which need threads.
+#[derive(Clone)]
+pub(crate) struct Dialer {
+    pub(crate) settings: Settings,
+    pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) connect: fn(Settings, Arc<dyn Transport>) -> Result<Admin>,
+    pub(crate) connect_to_hosts: fn(Settings, Arc<dyn Transport>) -> Result<Runtime>,
+}
+
+impl fmt::Debug for Dialer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Dialer").field("cluster", &self.settings.cluster).finish_non_exhaustive()
+    }
+}
 
 /// The members of one group that are not lost.
 #[derive(Default)]
@@ -25,7 +44,7 @@ pub(super) struct Running {
 
 /// The servers at the addresses that the survivors have recorded. They are dialed once, when needed.
 pub(super) struct OldCluster {
-    config: ClientConfig,
+    dialer: Dialer,
     addresses: Book,
     cluster: Option<ClusterId>,
     has_named_groups: bool,
@@ -45,7 +64,7 @@ enum Client {
 
 impl OldCluster {
     pub(super) fn new(
-        config: ClientConfig,
+        mut dialer: Dialer,
         survivors: &[Stopped<'_>],
         has_named_groups: bool,
     ) -> Self {
@@ -54,10 +73,11 @@ impl OldCluster {
         let books = survivors.iter().chain(best);
         let mut addresses: Book =
             books.flat_map(|node| recorded_addresses(node.host_record.as_deref())).collect();
-        addresses.retain(|_, address| config.transport.check_address(address).is_ok());
+        addresses.retain(|_, address| dialer.transport.check_address(address).is_ok());
+        dialer.settings.call_timeout = TIMEOUT;
 
         Self {
-            config: config.call_timeout(TIMEOUT),
+            dialer,
             addresses,
             cluster: best.map(|best| best.main_cluster),
             has_named_groups,
@@ -85,9 +105,11 @@ impl OldCluster {
         for server in admin.status().wait()? {
             let id = server.id;
             let is_intact = match &server.status {
+                // A server that only waits for some entries keeps its term and its vote.
+                Ok(status) if status.health == Some(Health::Damaged) => status.term > Term::ZERO,
                 Ok(status) => !matches!(
                     status.health,
-                    Some(Health::NotMember | Health::Failed | Health::Damaged | Health::Repairing)
+                    Some(Health::NotMember | Health::Failed | Health::Repairing)
                 ),
                 // A host may have the replica, and open it only on demand.
                 Err(_) => row.is_some_and(|row| {
@@ -147,12 +169,12 @@ impl OldCluster {
     }
 
     fn connect(&self, addresses: Vec<String>) -> Result<Client> {
-        let mut config = self.config.clone();
-        config.settings.seeds = addresses;
+        let Dialer { mut settings, transport, connect, connect_to_hosts } = self.dialer.clone();
+        settings.seeds = addresses;
         Ok(if self.has_named_groups {
-            Client::Hosts(Runtime::connect_with(config)?, Vec::new())
+            Client::Hosts(connect_to_hosts(settings, transport)?, Vec::new())
         } else {
-            Client::Single(connect_with::<Stateless>(config)?.admin())
+            Client::Single(connect(settings, transport)?)
         })
     }
 }

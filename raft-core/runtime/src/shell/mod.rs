@@ -8,6 +8,7 @@ mod driver;
 mod executor;
 mod facade;
 mod limits;
+mod maintenance;
 mod network;
 mod online;
 mod probes;
