@@ -6,11 +6,19 @@ use raft_core::NodeId;
 use raft_runtime::{AdminCommand, Console, MemberChange};
 
 use super::{Group, Trouble, exit_code};
-use crate::machine::{Extended::Added, Request};
+use crate::{
+    client,
+    machine::{Extended::Added, Request},
+};
 
 impl Group {
     /// Runs an operator's command. With `json`, the status and the members are printed as JSON.
     pub fn administer(&self, command: &AdminCommand, json: bool) -> Result<ExitCode, Trouble> {
+        if matches!(command, AdminCommand::Init) {
+            // The servers have usually just been started.
+            client::retry(self.patience(), || self.connect())?;
+        }
+
         self.with_api(|api| {
             let console = Console::new(api.handle.admin()).certificates(self.certs.is_some());
             let console = console.call_timeout(self.patience()).json(json);
