@@ -63,7 +63,7 @@ impl fmt::Display for Health {
             Self::CatchingUp => "catching up with the leader",
             Self::DiskLow => "the disk is nearly full",
             Self::Failed => "failed; the server's log has the cause",
-            Self::Damaged => "damaged; waiting for a quorum of the other members",
+            Self::Damaged => "damaged; waiting for the other members to repair it",
             Self::Repairing => "being rebuilt from its peers",
             Self::Stalled => "the disk or the state machine has stalled",
             Self::Diverged => "no majority of the replicas shares this state",

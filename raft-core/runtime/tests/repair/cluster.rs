@@ -72,6 +72,10 @@ impl<M: Subject> Cluster<M> {
         cluster
     }
 
+    pub(crate) fn network(&self) -> InProcess {
+        self.network.clone()
+    }
+
     pub(crate) fn directory(&self, id: u64) -> PathBuf {
         self.root.path().join(format!("n{id}"))
     }

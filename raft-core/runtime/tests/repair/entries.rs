@@ -6,11 +6,12 @@ use std::{
     time::Duration,
 };
 
-use raft_runtime::{Health, ReadLevel};
+use raft_core::Role;
+use raft_runtime::{Error, Health, Maintenance, ReadLevel};
 
 use crate::{
     cluster::{Cluster, ELECTION_TIMEOUT, Kind, wait_until},
-    list::List,
+    list::{List, Subject},
 };
 
 fn without_snapshots(writes: u32) -> Cluster<List> {
@@ -22,13 +23,28 @@ fn without_snapshots(writes: u32) -> Cluster<List> {
     cluster
 }
 
+/// Returns whether `bytes` are the padding of a write, and the byte before it.
+fn is_padding(bytes: &[u8]) -> bool {
+    bytes[0] != b'x' && bytes[1..].iter().all(|byte| *byte == b'x')
+}
+
+/// Counts the intact commands in the log.
+fn stored_writes(cluster: &Cluster<List>, id: u64) -> usize {
+    let files = cluster.contents(id).into_values();
+    files.map(|bytes| bytes.windows(301).filter(|bytes| is_padding(bytes)).count()).sum()
+}
+
+/// A leader without a quorum may step down before a write reaches it, so the newest may be committed.
+fn corrupt_newest_write(cluster: &Cluster<List>, id: u64) {
+    corrupt_write(cluster, id, stored_writes(cluster, id));
+}
+
 /// Flips a bit in the stored command of a write. Its `number` counts the intact ones from 1.
 fn corrupt_write(cluster: &Cluster<List>, id: u64, number: usize) {
     let mut segments: Vec<_> = cluster.contents(id).into_iter().collect();
     segments.retain(|(name, _)| name.starts_with("journal"));
     segments.sort_by_key(|(name, _)| (name.len(), name.clone()));
 
-    let is_padding = |bytes: &[u8]| bytes[0] != b'x' && bytes[1..].iter().all(|byte| *byte == b'x');
     let mut commands = segments.iter().flat_map(|(name, bytes)| {
         let starts = bytes.windows(301).enumerate().filter(|(_, bytes)| is_padding(bytes));
         starts.map(move |(at, _)| (name, bytes, at))
@@ -67,13 +83,10 @@ fn a_majority_repairs_different_entries_without_the_third_server() {
 #[test]
 fn the_scrub_replaces_an_entry_that_rots_under_a_running_server() {
     let mut cluster = without_snapshots(3);
-    let copies = |cluster: &Cluster<List>| {
-        cluster.contents(1).into_values().flatten().filter(|byte| *byte == b'x').count() / 300
-    };
-    let before = copies(&cluster);
+    let before = stored_writes(&cluster, 1);
 
     corrupt_write(&cluster, 1, 2);
-    wait_until("the entry was stored again", || copies(&cluster) > before);
+    wait_until("the entry was stored again", || stored_writes(&cluster, 1) == before);
     cluster.stop(&[1, 2, 3]);
 
     // Without peers, the server can apply only what it has.
@@ -99,9 +112,43 @@ fn a_server_waits_for_the_only_intact_copy_and_names_the_entry() {
     });
     assert_eq!([cluster.health(1), cluster.health(2)], [Health::Damaged; 2]);
 
+    wait_until("a damaged server led", || {
+        [1, 2]
+            .iter()
+            .any(|id| cluster.status(*id).is_some_and(|status| status.role == Role::Leader))
+    });
+    let recovery =
+        Maintenance::new().transport(cluster.network()).plan_recovery(&[cluster.directory(3)]);
+    assert!(matches!(recovery, Err(Error::Config(_))), "{recovery:?}");
+
     cluster.start(&[3]);
     cluster.wait_until_healed();
     assert_nothing_was_rebuilt(&cluster);
+}
+
+#[test]
+fn a_leader_that_can_neither_send_nor_drop_an_entry_steps_down() {
+    let mut cluster = without_snapshots(2);
+    wait_until("n1 led", || cluster.server(1).admin().transfer_to(1).wait().is_ok());
+    cluster.write(1);
+    cluster.wait_until_healed();
+
+    // A later configuration entry keeps the leader from dropping the command.
+    cluster.stop(&[2, 3]);
+    let brief = Duration::from_millis(300);
+    let write = cluster.server(1).write((99, "x".repeat(300))).timeout(brief);
+    let write = std::thread::spawn(|| write.wait());
+    std::thread::sleep(Duration::from_millis(30));
+    cluster.server(1).admin().remove(3).timeout(brief).wait().unwrap_err();
+    write.join().unwrap().unwrap_err();
+    cluster.stop(&[1]);
+
+    corrupt_newest_write(&cluster, 1);
+    cluster.start(&[1, 2]);
+    wait_until("n1 led", || cluster.status(1).is_some_and(|status| status.role == Role::Leader));
+    cluster.start(&[3]);
+    cluster.write(1);
+    cluster.wait_until_healed();
 }
 
 #[test]
@@ -116,9 +163,7 @@ fn a_corrupt_entry_that_only_its_leader_has_stored_is_dropped() {
     write.timeout(Duration::from_millis(300)).wait().unwrap_err();
     cluster.stop(&[1]);
 
-    let stored = cluster.contents(1).into_values().flatten().filter(|byte| *byte == b'x').count();
-    // The leader may have stepped down before the write has reached it.
-    corrupt_write(&cluster, 1, if stored >= 4 * 300 { 4 } else { 3 });
+    corrupt_newest_write(&cluster, 1);
     cluster.start(&[1, 2, 3]);
     cluster.write(1);
     cluster.wait_until_healed();
@@ -155,10 +200,11 @@ fn a_server_never_truncates_the_last_copy_of_a_committed_write() {
     cluster.start(&[2, 3]);
     cluster.server(2).write((99, String::new())).wait().unwrap();
 
-    // A supervisor starts the server again.
-    for _ in 0..2 {
-        let server = <List as crate::list::Subject>::start(cluster.config(1), &cluster.database(1));
+    // The second start does not depend on a leader, whose snapshot could hide the conflict by then.
+    for peers in [&[2, 3][..], &[]] {
+        let server = List::start(cluster.config(1), &cluster.database(1));
         let error = server.unwrap().stopped().wait().unwrap_err().to_string();
         assert!(error.contains("which this server knows to be committed"), "{error}");
+        cluster.stop(peers);
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! The store may be busy, broken or slow, return wrong entries, or never receive the request.
 
-use raft_core::{FetchFailure, HaltReason, Input, LogIndex, Rejected};
+use raft_core::{FetchFailure, HaltReason, Input, LogIndex, LogPosition, Rejected, Role, Term};
 
 use crate::rig::*;
 
@@ -206,4 +206,30 @@ fn entries_are_read_in_batches_even_if_applied_one_by_one() {
     assert_eq!(rig.node(1).applied(), LogIndex(400));
     let reads = rig.at(1).fetches.len();
     assert!((25..=50).contains(&reads), "{reads} reads, half a window each at least");
+}
+
+#[test]
+fn a_leader_discards_only_an_entry_that_it_has_and_then_steps_down() {
+    let discard =
+        |term, index| Input::DiscardEntries(LogPosition::new(Term(term), LogIndex(index)));
+    let mut rig = fetching();
+    assert_eq!(rig.step(1, discard(1, 4)), Err(Rejected::Stale), "entry 4 has another term");
+    assert_eq!(rig.step(1, Input::EntriesLost(LogIndex(4))), Err(Rejected::Stale));
+
+    rig.step(1, discard(2, 4)).unwrap();
+    assert_eq!((rig.node(1).role(), rig.node(1).last().index), (Role::Follower, LogIndex(3)));
+
+    // A follower may have acknowledged the entry to the leader of its term.
+    assert_eq!(rig.step(1, discard(1, 3)), Err(Rejected::Stale));
+}
+
+#[test]
+fn a_committed_entry_is_never_discarded() {
+    let mut rig = fetching();
+    rig.forge(3, 1, 3, matched(6, 1)).unwrap();
+    assert_eq!(rig.node(1).commit(), LogIndex(6));
+
+    let discard = Input::DiscardEntries(LogPosition::new(Term(2), LogIndex(4)));
+    assert_eq!(rig.step(1, discard), Err(Rejected::Stale));
+    assert_eq!(rig.node(1).role(), Role::Leader);
 }

@@ -350,6 +350,8 @@ pub(super) fn input(input: &Input) -> Result<String, String> {
         Input::RaiseStamp(_) => "raised timestamp",
         Input::Resume(_) => "resumption",
         Input::Compact(_) => "compaction",
+        Input::EntriesLost(_) => "lost entries",
+        Input::DiscardEntries(_) => "discarded entries",
         Input::Shutdown => "shutdown",
         other => return Err(unknown(other)),
     };

@@ -57,8 +57,8 @@ impl Rejection {
                  or cannot commit",
             ),
             Self::OutOfService => Some(
-                "the servers respond, but cannot serve requests, for example because their state \
-                 machines have stopped or diverged; their status and their logs have the cause",
+                "the servers respond, but cannot serve requests, for example because they wait for \
+                 `init` or their state machines have stopped or diverged; their status and their logs have the cause",
             ),
         }
     }

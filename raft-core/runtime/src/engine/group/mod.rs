@@ -4,6 +4,7 @@
 //! only once.
 
 mod comparison;
+mod conflict;
 mod joint;
 mod machine_queue;
 mod purges;
@@ -31,6 +32,7 @@ use raft_core::{
 };
 
 use self::comparison::Comparer;
+pub(super) use self::conflict::Conflict;
 pub(super) use self::{
     replica::Replica,
     restart::{Recipe, Restart, capture_initial, reset},
@@ -228,6 +230,9 @@ pub(super) trait Group: Any + Send {
 
     /// Resumes with the findings of comparisons that the host has stored before a restart.
     fn restore_findings(&mut self, stored: &Bytes);
+
+    /// Stops the replica before its first output if it has halted at this `conflict` before a restart.
+    fn restore_conflict(&mut self, conflict: Option<Conflict>);
 
     /// Handles an operator's request for a new comparison, or for the result of `awaited`.
     fn compare(&mut self, awaited: Option<ComparisonId>) -> CommandReply;

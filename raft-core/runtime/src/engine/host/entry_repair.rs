@@ -11,6 +11,8 @@
 //! | The leader has them only in its snapshot. | The replica installs that snapshot. |
 //! | The leader lacks them. | The leader overwrites them, as in any conflict. |
 //! | A quorum lacks them, and this replica leads or campaigns. | They are truncated. |
+//!
+//! A leader that still needs its entries after that gives up its leadership.
 
 use std::{collections::BTreeMap, mem};
 
@@ -63,6 +65,10 @@ struct Search {
     round_at: Instant,
     /// When the replica stops relying on a copy alone.
     overdue_at: Instant,
+    /// The node's term when `overdue_at` was set. Each leader gets the same time.
+    term: Term,
+    /// Whether the replica has tried to transfer its leadership of that term.
+    has_offered_leadership: bool,
     /// The members that lack `wanted`, each with its durable term.
     lacking: BTreeMap<NodeId, Term>,
 }
@@ -70,7 +76,15 @@ struct Search {
 impl Search {
     const fn new(corrupt: CorruptEntries) -> Self {
         let (round_at, overdue_at) = (Instant(0), Instant(u64::MAX));
-        Self { corrupt, wanted: None, round_at, overdue_at, lacking: BTreeMap::new() }
+        Self {
+            corrupt,
+            wanted: None,
+            round_at,
+            overdue_at,
+            term: Term::ZERO,
+            has_offered_leadership: false,
+            lacking: BTreeMap::new(),
+        }
     }
 
     /// Returns whether `node` may truncate the wanted entry, because no leader can have committed it.
@@ -183,9 +197,14 @@ impl EntryRepair {
             return Err(search.corrupt.to_error());
         }
 
-        if search.wanted.replace(wanted) != Some(wanted) {
+        let is_new = search.wanted.replace(wanted) != Some(wanted);
+        if is_new {
             search.lacking.clear();
+        }
+        if is_new || node.role() == Role::Leader && search.term != node.term() {
+            search.term = node.term();
             search.overdue_at = now.plus(timeout_ns);
+            search.has_offered_leadership = false;
         }
 
         let bytes_max = u64::from(services.network.limits().frame_bytes_max / 2);
@@ -205,7 +224,12 @@ impl EntryRepair {
             return Err(search.corrupt.to_error());
         } else if node.role() == Role::Leader {
             search.overdue_at = now.plus(timeout_ns);
-            replica.hand_over_to_further(now, services.peers);
+            if mem::replace(&mut search.has_offered_leadership, true) {
+                // No successor could catch up, but the others may elect one without this log.
+                replica.step(now, Input::StepDown);
+            } else {
+                replica.hand_over_to_further(now, services.peers);
+            }
         }
         Ok(())
     }

@@ -11,9 +11,12 @@ use serde::{Deserialize, Serialize};
 
 use super::Replaced;
 use crate::{
-    engine::network::{
-        frame::{ConfiguredTimeouts, Seat},
-        removal::{self, PendingRemovals, Removal, RemovalExtension},
+    engine::{
+        group::Conflict,
+        network::{
+            frame::{ConfiguredTimeouts, Seat},
+            removal::{self, PendingRemovals, Removal, RemovalExtension},
+        },
     },
     store::{MachineType, RecordedTypes},
 };
@@ -83,6 +86,7 @@ pub(super) struct HostRecord {
     pub(super) founding: Option<Adoption>,
     /// The latest addresses to join that are known to have led to this node's cluster.
     pub(super) join_addresses: Option<Vec<String>>,
+    pub(super) conflict: Option<Conflict>,
 }
 
 /// The durable state of a repair that is not complete.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_core::{
-    Bootstrap, BootstrapError, GroupId, HaltReason, Incarnation, Input, Instant, LogIndex,
-    LogPosition, Node, NodeId, Role, TransferRequest, client::protocol::Book, driver::SnapshotFile,
+    Bootstrap, BootstrapError, GroupId, Incarnation, Input, Instant, LogIndex, LogPosition, Node,
+    NodeId, Role, TransferRequest, client::protocol::Book, driver::SnapshotFile,
 };
 
 use super::{
@@ -351,15 +351,10 @@ impl HostedReplica {
         }
     }
 
-    /// Returns whether the node has halted because its leader lacks an entry that is committed.
-    pub(super) fn has_committed_conflict(&self) -> bool {
-        matches!(self.node().halted(), Some(HaltReason::CommittedConflict { .. }))
-    }
-
     /// Stores the commit index of a replica that stops, so that no later run truncates those entries.
     pub(super) fn save_commit(&self, disk: &mut Disk) {
         // A stop must not fail for lack of space, and a store in memory has no next start.
-        if disk.is_quick || disk.is_low() && !self.has_committed_conflict() {
+        if disk.is_quick || disk.is_low() {
             return;
         }
 

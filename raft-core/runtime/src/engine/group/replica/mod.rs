@@ -29,6 +29,7 @@ use self::{space::HeldWrite, subscribers::Subscribers};
 use super::{
     Caller, Group, GroupOutput, Requester, Restart,
     comparison::{Comparer, Context},
+    conflict::{self, Conflict},
     joint::LostVoters,
     machine_queue::MachineQueue,
     purges::Purges,
@@ -298,11 +299,7 @@ fn explain(halted: Halted) -> Error {
              again"
                 .into()
         }
-        Halted::Node(HaltReason::CommittedConflict { index }) => format!(
-            "the leader lacks entry {index}, which this server knows to be committed, so other members \
-             have lost data. This directory may have the last copy, and keeps it; \
-             docs/operate/repair.md has the steps"
-        ),
+        Halted::Node(HaltReason::CommittedConflict { index }) => conflict::describe(index),
         halted => halted.to_string(),
     })
 }
@@ -611,6 +608,12 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         self.comparer.compare_automatically();
         if self.log_end_at_start.index > LogIndex::ZERO {
             self.comparer.on_state_loaded();
+        }
+    }
+
+    fn restore_conflict(&mut self, conflict: Option<Conflict>) {
+        if let Some(error) = conflict.and_then(|conflict| conflict.error_for(self.server.node())) {
+            self.failure = Some(error);
         }
     }
 

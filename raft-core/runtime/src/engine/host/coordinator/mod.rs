@@ -52,6 +52,7 @@ use crate::{
     engine::{
         Action, Completion, Defence, Level, Metric, Observer,
         catalogue::Batch,
+        group::Conflict,
         network::{
             Network,
             frame::{Control, Greeting},
@@ -522,14 +523,14 @@ impl Host {
             None => self.close_storage(),
         }
 
-        // A supervisor will start the server again, which must not reopen the second cluster.
-        if self.record.rival.is_some() && !self.repair.has_next_step() {
+        // A supervisor will start the server again, which must neither reopen the second cluster nor give up
+        // the last copy of an entry.
+        let conflict = Conflict::of(self.main.node());
+        self.record.conflict = conflict.or(self.record.conflict);
+        if (self.record.rival.is_some() || conflict.is_some()) && !self.repair.has_next_step() {
             let Resources { disk, outbox, .. } = &mut self.resources;
             let record = self.record.encode();
             outbox.run(disk.close(|save: &mut Save| save.set_host_record(record)));
-        } else if self.main.has_committed_conflict() && !self.repair.has_next_step() {
-            // Without its commit index, the next run would truncate the last copy of the entry.
-            self.resources.outbox.run(self.resources.disk.close(|_| {}));
         }
     }
 

@@ -132,6 +132,7 @@ impl Host {
         }
         group.set_checks(own.checks());
         group.restore_findings(&startup.record.findings);
+        group.restore_conflict(startup.record.conflict);
         group.set_initial_state(initial);
         group.expect_state(&startup.record.final_state);
         if let Some(observer) = &mut own.observer

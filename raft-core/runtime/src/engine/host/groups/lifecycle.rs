@@ -22,7 +22,7 @@ use crate::{
         Defence, Level, Queue,
         catalogue::Change,
         client::ReplicaNews,
-        group::{FinalStateJob, Group},
+        group::{Conflict, FinalStateJob, Group},
         host::{leadership::LeadershipEvents, saves::Saved},
     },
     request::{
@@ -129,7 +129,7 @@ impl Entry {
             self.stage = match mem::replace(&mut self.stage, Stage::Loading(None)) {
                 Stage::Running(mut member) => match self.run(&mut member, stored, io) {
                     None => break Stage::Running(member),
-                    Some(result) => self.end_member(*member, result, io),
+                    Some(result) => self.end_member(*member, result, stored, io),
                 },
                 Stage::Queued(_) if self.must_close => Stage::Ended(Ok(())),
                 stage @ (Stage::Queued(_) | Stage::Loading(_)) => break stage,
@@ -173,7 +173,16 @@ impl Entry {
     }
 
     /// Shuts `member` down, and returns the next stage.
-    fn end_member(&mut self, mut member: Member, result: Result<()>, io: &mut Io<'_>) -> Stage {
+    fn end_member(
+        &mut self,
+        mut member: Member,
+        result: Result<()>,
+        stored: &mut BTreeMap<GroupId, Stored>,
+        io: &mut Io<'_>,
+    ) -> Stage {
+        if let Some(conflict) = Conflict::of(member.replica.node()) {
+            self.change_record(member.id, stored, io, |record| record.conflict = Some(conflict));
+        }
         member.end(io);
 
         let final_state =

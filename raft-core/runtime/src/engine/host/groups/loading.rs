@@ -202,6 +202,7 @@ impl Table {
         entry.change_record(id, &mut self.stored, io, |record| {
             group.expect_state(&record.final_state);
             group.restore_findings(&record.findings);
+            group.restore_conflict(record.conflict);
             record.record_types(types);
             record.incarnation = group.incarnation();
             record.is_blank = group.node().configuration_in_force_ref().is_blank();

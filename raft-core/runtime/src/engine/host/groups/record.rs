@@ -11,7 +11,7 @@ use super::{
 use crate::{
     Error, Result,
     engine::{
-        group::FinalStateJob,
+        group::{Conflict, FinalStateJob},
         host::saves::Save,
         network::frame::{ConfiguredTimeouts, Seat},
     },
@@ -51,6 +51,7 @@ pub(super) struct Record {
     pub(super) findings: Bytes,
     /// The terms on which the group adopts the rules, if this replica has created it with them.
     pub(super) founding: Option<Adoption>,
+    pub(super) conflict: Option<Conflict>,
 }
 
 impl Record {
@@ -96,7 +97,7 @@ pub(super) struct Stored {
 impl Stored {
     pub(super) fn decode(record: Option<Bytes>, files: Vec<String>) -> Result<Self> {
         // The zeros stand for the fields that were appended after the record was written.
-        let decode = |bytes: Bytes| postcard::from_bytes(&[&bytes[..], &[0; 16]].concat());
+        let decode = |bytes: Bytes| postcard::from_bytes(&[&bytes[..], &[0; 32]].concat());
         let record = record.map(decode).transpose().map_err(|_| {
             Error::Halted("a group's record has an unknown format; start a newer release".into())
         })?;
