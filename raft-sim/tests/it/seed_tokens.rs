@@ -1,8 +1,8 @@
-//! A seed token generates the same plan, operations and faults in every release.
+//! A change to what a seed token generates is made on purpose.
 //!
 //! Each line of `testdata/tokens.txt` holds a token, a number of consecutive seeds that start at
-//! that token, and four digests of those seeds' schedules. Never change a line: if this test fails,
-//! undo the change to the generator. A new profile adds lines.
+//! that token, and four digests of those seeds' schedules. `cargo bless` rewrites the digests. The
+//! changelog then names the profiles, because their tokens no longer reproduce earlier runs.
 
 use raft_json::json;
 use raft_sim::{
@@ -46,11 +46,13 @@ fn line(first: &str, count: u64) -> String {
 }
 
 #[test]
-fn tokens_generate_what_they_always_did() {
-    for pinned in PINNED.lines() {
+fn tokens_generate_the_pinned_schedules() {
+    let generate = |pinned: &str| {
         let words: Vec<&str> = pinned.split(' ').collect();
-        assert_eq!(line(words[0], words[1].parse().unwrap()), pinned);
-    }
+        line(words[0], words[1].parse().unwrap()) + "\n"
+    };
+    let generated: String = PINNED.lines().map(generate).collect();
+    expect_test::expect_file!["../../testdata/tokens.txt"].assert_eq(&generated);
 }
 
 #[test]

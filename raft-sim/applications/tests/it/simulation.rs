@@ -342,6 +342,6 @@ fn a_failure_that_needs_a_cluster_is_shrunk_and_can_be_replayed() {
 
     let again = panic_of(|| simulation.replay(file_in(&text)));
     for text in [text, again] {
-        assert_has(&text, &["the cluster fails", "Seen: state differs from a replay of the log"]);
+        assert_has(&text, &["the cluster fails", "apply-once-in-order", "a replay of the log"]);
     }
 }
