@@ -55,7 +55,6 @@ jobs:
               echo "$RUNNER_TEMP/kube/bin" >> "$GITHUB_PATH"
               ;;
             foreign) sudo apt-get install -y protobuf-compiler golang-etcd-server-dev ;;
-            semver) cargo install --locked cargo-semver-checks ;;
             targets) rustup target add aarch64-apple-darwin x86_64-pc-windows-msvc ;;
           esac
       - name: Run

@@ -5,18 +5,13 @@ use std::{
     process::ExitCode,
 };
 
-use raft_runtime::{Console, Maintenance, store};
+use raft_runtime::{Console, Maintenance};
 
-#[expect(deprecated, reason = "keeps the old path")]
-pub use crate::legacy::commands::take;
 use crate::{
     commands::{Group, print, print_change, text},
     error::Trouble,
     machine::Keyspace,
 };
-
-/// The first bytes of a backup.
-pub const MAGIC: &[u8] = store::BACKUP_MAGIC;
 
 impl Group {
     /// Writes a verified backup of the cluster to `file`.
@@ -60,12 +55,8 @@ pub fn verify(file: &Path) -> Result<ExitCode, Trouble> {
 }
 
 /// Prepares the empty directory `data`, so that its server bootstraps a cluster from a backup.
-pub fn restore(file: &Path, data: &Path) -> Result<ExitCode, Trouble> {
-    restore_with_gap(file, data, 0)
-}
-
-/// Does the same as [`restore`], and advances the log index by at least `gap`.
-pub fn restore_with_gap(file: &Path, data: &Path, gap: u64) -> Result<ExitCode, Trouble> {
+/// The log index advances by at least `gap`.
+pub fn restore(file: &Path, data: &Path, gap: u64) -> Result<ExitCode, Trouble> {
     let maintenance = Maintenance::new().gap(gap);
     maintenance.verify_with(file, Keyspace::default())?;
     let restored = maintenance.restore(file, data)?;

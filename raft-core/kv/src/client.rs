@@ -8,8 +8,6 @@ use std::{
 use raft_core::rsm::machines::Kv;
 use raft_runtime::{ClientConfig, Handle, Replicated};
 
-#[expect(deprecated, reason = "keeps the old paths")]
-pub use crate::legacy::client::{Client, Wires, connect};
 use crate::{error::Trouble, tls::Identity};
 
 /// The address of a client that is given none.

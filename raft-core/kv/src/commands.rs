@@ -16,24 +16,14 @@ use std::{
     time::Duration,
 };
 
-pub use admin::Change;
 use bytes::Bytes;
 pub use keys::KeyCommand;
 pub(crate) use lock::Lock;
-use raft_core::rsm::machines::{Changed, Kv, KvCommand, KvReply};
+use raft_core::rsm::machines::Kv;
 use raft_runtime::{Error, Handle};
 
-use self::keys::Run;
 pub use crate::error::{ReaderGone, Trouble};
-#[expect(deprecated, reason = "keeps the old paths")]
-pub use crate::legacy::commands::{get, lock, member, status, transfer, watch, write};
-use crate::{
-    api::{Api, unexpected},
-    client,
-    machine::{Extended::Base, Keys},
-    settings::parse_seconds,
-    tls::Identity,
-};
+use crate::{api::Api, client, settings::parse_seconds, tls::Identity};
 
 /// Returns the exit code for a result that is yes or no.
 fn exit_code(yes: bool) -> ExitCode {
@@ -41,8 +31,7 @@ fn exit_code(yes: bool) -> ExitCode {
 }
 
 /// Converts `bytes` to text in which control characters are escaped, so that it is safe to print.
-#[must_use]
-pub fn text(bytes: &[u8]) -> String {
+pub(crate) fn text(bytes: &[u8]) -> String {
     let mut escaped = String::new();
     for chunk in bytes.utf8_chunks() {
         escaped.extend(chunk.valid().escape_debug());
@@ -134,63 +123,16 @@ impl Group {
         let _sessions_expire_otherwise = api.handle.shutdown().wait();
         result
     }
-
-    /// Applies `command`. The exit code is 1 if a condition fails, or a single deletion finds no key.
-    pub fn write(&self, command: KvCommand) -> Result<ExitCode, Trouble> {
-        let Base(reply) = self.with_api(|api| Ok(api.handle.write(Base(command)).wait()?))? else {
-            return Err(unexpected().into());
-        };
-
-        if matches!(reply, KvReply::Refused(_)) {
-            return Err(reply.to_string().into());
-        }
-        print_change(reply.to_string())?;
-        Ok(exit_code(has_succeeded(&reply)))
-    }
-
-    /// Prints the value of a key and a newline. On a terminal, control characters are escaped. With
-    /// `raw`, prints exactly the value.
-    pub fn get(&self, key: String, raw: bool) -> Result<ExitCode, Trouble> {
-        Run { group: self, json: false }.get(key.into(), raw)
-    }
-
-    /// Prints the value of a key, and then every change, `count` lines in all. A cluster at version 1
-    /// may skip changes.
-    pub fn watch(&self, key: &str, count: Option<u64>) -> Result<ExitCode, Trouble> {
-        Run { group: self, json: false }.watch(&Keys::One(key.to_owned().into()), None, count)
-    }
-}
-
-const fn has_succeeded(reply: &KvReply) -> bool {
-    match reply {
-        KvReply::Done(changed) => !matches!(changed, Changed::Deleted { previous: None }),
-        KvReply::Transacted { held, .. } => *held,
-        KvReply::LimitsSet => true,
-        _ => false,
-    }
 }
 
 #[cfg(test)]
-#[expect(deprecated, reason = "tests the old functions")]
 mod tests {
-    use raft_core::client::NoAnswer;
-
     use super::*;
-    use crate::legacy::commands::as_no_answer;
 
     #[test]
-    fn an_unknown_outcome_is_still_recognised_by_a_downcast() {
-        let is_unknown =
-            |error: Error| as_no_answer(error.into()).downcast_ref().map(NoAnswer::is_unknown);
-        assert_eq!(is_unknown(Error::Unknown(String::new())), Some(true));
-        assert_eq!(is_unknown(Error::TimedOut(String::new())), Some(false));
-    }
-
-    #[test]
-    fn transactions_and_new_limits_can_succeed() {
-        assert!(has_succeeded(&KvReply::LimitsSet));
-        for held in [false, true] {
-            assert_eq!(has_succeeded(&KvReply::Transacted { held, changed: Vec::new() }), held);
-        }
+    fn only_control_characters_are_escaped() {
+        assert_eq!(text("Grüße, 世界 \"it's\"".as_bytes()), "Grüße, 世界 \"it's\"");
+        assert_eq!(text(b"\x1b[2Jx\n\\"), "\\u{1b}[2Jx\\n\\\\");
+        assert_eq!(text("a\u{202e}b".as_bytes()), "a\\u{202e}b");
     }
 }

@@ -150,7 +150,7 @@ fn parse_again(
 
 fn run(Arguments { command, json, group, event_id, .. }: Arguments) -> Result<ExitCode, Trouble> {
     match command {
-        Command::Keys(command) => command.run_after(&group, json, event_id.as_deref()),
+        Command::Keys(command) => command.run(&group, json, event_id.as_deref()),
         Command::Admin(command) => group.administer(&command, json),
         _ if json => {
             Err("--json works with put, get, delete, cas, list, txn, watch, quota, status \
@@ -158,11 +158,11 @@ fn run(Arguments { command, json, group, event_id, .. }: Arguments) -> Result<Ex
                 .into())
         }
         Command::Serve(flags) => flags.run(&group),
-        Command::Lock { name, command } => group.lock_os(&name, &command),
+        Command::Lock { name, command } => group.lock(&name, &command),
         Command::Backup { file, data: None } => group.backup(&file),
         Command::Backup { file, data: Some(data) } => group.backup_stopped(&data, &file),
         Command::Verify { file } => backup::verify(&file),
-        Command::Restore { what, data } => backup::restore_with_gap(&what.file, &data, what.gap),
+        Command::Restore { what, data } => backup::restore(&what.file, &data, what.gap),
         Command::Recover(flags) => group.recover(&flags.directories, flags.gap, flags.dry_run),
         Command::Certs(certs) => certs.run(),
         Command::Demo => children::demo(),

@@ -2,8 +2,6 @@
 
 use std::path::PathBuf;
 
-#[expect(deprecated, reason = "keeps the old path")]
-pub use crate::legacy::recorder::Recorder;
 use crate::settings::parse_size;
 
 /// The directory and the size limit of a recording.

@@ -143,7 +143,7 @@ fn parse_peers(text: &str) -> Result<Book, String> {
 }
 
 /// Runs a server until it receives SIGTERM, SIGINT or SIGQUIT, or fails.
-pub fn serve(serve: Serve, group: &Group) -> Result<(), Trouble> {
+fn serve(serve: Serve, group: &Group) -> Result<(), Trouble> {
     if let Some(parent) = serve.parent {
         children::die_with(parent)?;
     }

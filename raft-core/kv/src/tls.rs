@@ -9,8 +9,6 @@ use std::{
 use raft_core::NodeId;
 use raft_runtime::transport::{self, Certificates, Tls, Transport};
 
-#[expect(deprecated, reason = "keeps the old path")]
-pub use crate::legacy::tls::Channel;
 use crate::{commands::print, error::Trouble};
 
 /// A private key, its certificate and the trusted authority.

@@ -4,6 +4,7 @@
 mod driver;
 mod example;
 mod journal;
+mod kv;
 mod machine;
 mod store;
 mod streams;

@@ -1,5 +1,5 @@
 //! Every path that an earlier release made public still compiles, even if it has since moved or
-//! been hidden from the documentation. `cargo-semver-checks` cannot follow such paths.
+//! been hidden from the documentation.
 //!
 //! The compiler does the checking. Never remove a name from this file.
 

@@ -161,13 +161,8 @@ pub struct List {
 
 impl KeyCommand {
     /// Runs the command, and prints its result as text or as lines of JSON.
-    pub fn run(self, group: &Group, json: bool) -> Result<ExitCode, Trouble> {
-        self.run_after(group, json, None)
-    }
-
-    /// Runs the command like [`KeyCommand::run`]. `event_id` is the whole text of a watch's
-    /// `--after`, which also names the cluster.
-    pub fn run_after(
+    /// `event_id` is the whole text of a watch's `--after`, which also names the cluster.
+    pub fn run(
         self,
         group: &Group,
         json: bool,

@@ -7,12 +7,6 @@ mod connections;
 mod disks;
 mod http;
 mod keys;
-#[expect(deprecated, reason = "these tests cover the deprecated items")]
-mod legacy {
-    mod client;
-    mod conform;
-    mod frames;
-}
 mod manual;
 mod recorder;
 mod service;
@@ -78,12 +72,6 @@ fn result_of(output: &Output) -> Exit {
 /// Runs a command of `kv` against these servers.
 fn run_kv(servers: &str, arguments: &[&str]) -> Exit {
     result_of(&Command::new(KV).args(arguments).env("KV_SERVERS", servers).output().unwrap())
-}
-
-/// Returns the result of [`run_kv`] in the form that the tests in `legacy` use.
-fn kv(servers: &str, arguments: &[&str]) -> (i32, String) {
-    let Exit { code, text } = run_kv(servers, arguments);
-    (code, text)
 }
 
 /// Waits for a leader, and returns a client.

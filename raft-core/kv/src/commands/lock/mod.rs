@@ -26,12 +26,7 @@ const SIGNAL_EXIT_BASE: i32 = 128;
 
 impl Group {
     /// Acquires the lock, runs the command and releases the lock. Returns the command's exit code.
-    pub fn lock(&self, name: &str, command: &[String]) -> Result<ExitCode, Trouble> {
-        self.lock_os(name.as_ref(), &command.iter().map(OsString::from).collect::<Vec<_>>())
-    }
-
-    /// Does the same as [`Group::lock`], with a name and arguments that need not be UTF-8.
-    pub fn lock_os(&self, name: &OsStr, command: &[OsString]) -> Result<ExitCode, Trouble> {
+    pub fn lock(&self, name: &OsStr, command: &[OsString]) -> Result<ExitCode, Trouble> {
         let mut signal: Option<i32> = None;
         let status = self.with_api(|api| {
             // A waiter that just died would keep its place in the queue until its session expires.

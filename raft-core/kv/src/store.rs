@@ -1,0 +1,12 @@
+//! The choice of a log store, and disk faults for tests.
+
+pub(crate) use crate::tools::disk_faults::{Faults, directory};
+
+/// The log store of a data directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Kind {
+    /// Append-only segment files
+    File,
+    /// The embedded database `redb`
+    Redb,
+}
