@@ -25,8 +25,8 @@ const WRITE_TIMEOUTS: u64 = 3;
 /// The number of maximum election timeouts after which a follower counts as cut off. The core's own
 /// limit is far longer, because it is meant for stale reads.
 const CONTACT_TIMEOUTS: u64 = 2;
-/// The most groups whose corrupt entries a status names.
-const CORRUPT_GROUPS_MAX: usize = 4;
+/// The most corrupt records that a status names.
+const CORRUPT_RECORDS_MAX: usize = 4;
 
 /// A view of the parts that determine a server's health and metrics.
 pub(super) struct Report<'a> {
@@ -123,7 +123,7 @@ impl Report<'_> {
         let all = own.chain(self.damaged.descriptions());
         let mut lines: Vec<_> =
             all.map(|(node, description)| format!("{node}: {description}")).collect();
-        let corrupt = self.entry_repair.corrupt().take(CORRUPT_GROUPS_MAX);
+        let corrupt = self.entry_repair.corrupt().take(CORRUPT_RECORDS_MAX);
         lines.extend(corrupt.map(|corrupt| format!("{me}: {corrupt}")));
         lines.extend(
             self.groups

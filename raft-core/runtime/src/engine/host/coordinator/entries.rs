@@ -1,4 +1,4 @@
-//! Giving the repair of corrupt entries, which `entry_repair.rs` describes, access to the replicas.
+//! Giving the repair of corrupt entries, which `entry_repair/` describes, access to the replicas.
 
 use raft_core::{GroupId, Instant, NodeId};
 
@@ -22,7 +22,7 @@ fn replica_of<'a>(
 
 impl Host {
     pub(super) fn repair_entries(&mut self, now: Instant, network: &mut Network) -> Result<()> {
-        for group in self.entry_repair.take_due(now) {
+        for id @ (group, _) in self.entry_repair.take_due(now) {
             if is_named(group)
                 && let Some(mut groups) = self.dispatch(now, network)
             {
@@ -30,7 +30,7 @@ impl Host {
             }
 
             if let Some(replica) = replica_of(group, &mut self.main, self.named.as_deref_mut()) {
-                self.entry_repair.run_round(replica, &mut self.resources.lend(now, network))?;
+                self.entry_repair.run_round(id, replica, &mut self.resources.lend(now, network))?;
             }
         }
         Ok(())

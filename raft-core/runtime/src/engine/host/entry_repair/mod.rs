@@ -1,7 +1,7 @@
 //! The repair of single corrupt entries, while their replica keeps running and voting.
 //!
-//! This is the protocol-aware recovery of Alagappan and others (FAST 2018). The first corrupt entries of
-//! each group end in one of these ways:
+//! This is the protocol-aware recovery of Alagappan and others (FAST 2018). The entries of each corrupt
+//! record end in one of these ways:
 //!
 //! | situation | result |
 //! |---|---|
@@ -14,13 +14,19 @@
 //!
 //! A leader that still needs its entries after that gives up its leadership.
 
-use std::{collections::BTreeMap, mem};
+mod supplier;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+};
 
 use raft_core::{
     Entries, GroupId, Incarnation, Input, Instant, LogIndex, LogPosition, Node, NodeId, Role, Term,
-    wire::{decode_entries, encode_entries},
+    wire::decode_entries,
 };
 
+use self::supplier::{Request, Supplier};
 use super::{
     disk::DiskDone, outbox::Outbox, peers::Lane, replica::HostedReplica, services::Services,
 };
@@ -35,29 +41,44 @@ use crate::{
     store::{CorruptEntries, EntryCopy, Storage, StoreError},
 };
 
-/// The most reads and repairs in flight. Further messages are dropped, because each round repeats them.
-const JOBS_MAX: usize = 16;
 /// How long a replica waits for a copy before it tries a costlier way, in maximum election timeouts.
 const COPY_TIMEOUTS: u64 = 2;
+const DOUBLINGS_MAX: u32 = 6;
 /// The pause between two looks at a group whose replica does not run.
 const STOPPED_PAUSE_NS: u64 = 100_000_000;
 
-type Response = Option<(NodeId, EntriesFrame)>;
+/// Identifies a [`Search`] by its group and its last entry, which stays while a prefix is repaired.
+pub(super) type SearchId = (GroupId, LogIndex);
 
-/// The result of a job of [`EntryRepair`].
-pub(super) struct Done {
-    corrupt: Vec<CorruptEntries>,
-    response: Response,
+/// The kinds of work on the log. At most one of each is in flight, because saves wait behind them. Each
+/// round repeats what was dropped.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Job {
+    /// Looks up which entries are still corrupt.
+    Survey,
+    Replace,
+    /// Combines two corrupt copies. That may fail, and so must not keep an intact copy out.
+    Reconstruct,
+}
+
+/// The result of work that [`EntryRepair`] has started.
+pub(super) struct Done(Outcome);
+
+enum Outcome {
+    /// The job has left these entries corrupt.
+    Repaired(Job, Vec<CorruptEntries>),
+    Read(Option<(NodeId, EntriesFrame)>),
 }
 
 pub(super) struct EntryRepair {
     /// Whether a replica may keep running with corrupt entries that it needs.
     is_enabled: bool,
-    searches: BTreeMap<GroupId, Search>,
-    jobs: usize,
+    searches: BTreeMap<SearchId, Search>,
+    jobs: BTreeSet<Job>,
+    supplier: Supplier,
 }
 
-/// The search for the first corrupt entries of one group.
+/// The search for the entries of one corrupt record.
 struct Search {
     corrupt: CorruptEntries,
     /// The first entry that the replica has asked for.
@@ -69,6 +90,9 @@ struct Search {
     term: Term,
     /// Whether the replica has tried to transfer its leadership of that term.
     has_offered_leadership: bool,
+    /// How often the replica has stepped down. Each time doubles its wait, so that even a slow successor
+    /// catches up in the end.
+    resignations: u32,
     /// The members that lack `wanted`, each with its durable term.
     lacking: BTreeMap<NodeId, Term>,
 }
@@ -83,6 +107,7 @@ impl Search {
             overdue_at,
             term: Term::ZERO,
             has_offered_leadership: false,
+            resignations: 0,
             lacking: BTreeMap::new(),
         }
     }
@@ -106,8 +131,13 @@ impl Search {
 }
 
 impl EntryRepair {
-    pub(super) const fn new(is_enabled: bool) -> Self {
-        Self { is_enabled, searches: BTreeMap::new(), jobs: 0 }
+    pub(super) fn new(is_enabled: bool) -> Self {
+        Self {
+            is_enabled,
+            searches: BTreeMap::new(),
+            jobs: BTreeSet::new(),
+            supplier: Supplier::default(),
+        }
     }
 
     /// Forgets everything, because the store has been replaced.
@@ -115,7 +145,6 @@ impl EntryRepair {
         *self = Self::new(self.is_enabled);
     }
 
-    /// Returns the first corrupt entries of each group.
     pub(super) fn corrupt(&self) -> impl Iterator<Item = &CorruptEntries> {
         self.searches.values().map(|search| &search.corrupt)
     }
@@ -125,16 +154,16 @@ impl EntryRepair {
     }
 
     /// Takes the store's list of all its `corrupt` entries.
-    pub(super) fn on_found(&mut self, mut corrupt: Vec<CorruptEntries>, outbox: &mut Outbox) {
+    pub(super) fn on_found(&mut self, corrupt: Vec<CorruptEntries>, outbox: &mut Outbox) {
         let mut earlier = mem::take(&mut self.searches);
         let had_any = !earlier.is_empty();
 
-        corrupt.dedup_by_key(|corrupt| corrupt.group);
         for corrupt in corrupt {
-            let search = match earlier.remove(&corrupt.group) {
+            let id = (corrupt.group, corrupt.last);
+            let search = match earlier.remove(&id) {
                 Some(search) if search.corrupt == corrupt => search,
-                Some(search) if search.corrupt.last == corrupt.last => Search::new(corrupt),
-                _ => {
+                Some(_) => Search::new(corrupt),
+                None => {
                     let line = format!(
                         "{corrupt}. Unless a snapshot covers the damage, this server fetches a copy \
                          from its peers. Check the disk"
@@ -144,7 +173,7 @@ impl EntryRepair {
                     Search::new(corrupt)
                 }
             };
-            self.searches.insert(search.corrupt.group, search);
+            self.searches.insert(id, search);
         }
 
         if had_any && self.searches.is_empty() {
@@ -153,31 +182,33 @@ impl EntryRepair {
         }
     }
 
-    /// Returns the groups that need a call of [`EntryRepair::run_round`].
-    pub(super) fn take_due(&mut self, now: Instant) -> Vec<GroupId> {
+    /// Returns the searches that need a call of [`EntryRepair::run_round`].
+    pub(super) fn take_due(&mut self, now: Instant) -> Vec<SearchId> {
         let mut due = Vec::new();
-        for (group, search) in self.searches.iter_mut().filter(|(_, search)| search.round_at <= now)
-        {
+        for (id, search) in self.searches.iter_mut().filter(|(_, search)| search.round_at <= now) {
             search.round_at = now.plus(STOPPED_PAUSE_NS);
-            due.push(*group);
+            due.push(*id);
         }
         due
     }
 
-    /// Takes the next step for the corrupt entries of `replica`.
+    /// Takes the next step in the search `id`, which belongs to `replica`.
     ///
     /// # Errors
     /// Returns the corruption if the replica needs the entries, and has no way to get them.
     pub(super) fn run_round(
         &mut self,
+        id: SearchId,
         replica: &mut HostedReplica,
         services: &mut Services<'_>,
     ) -> Result<(), StoreError> {
         let now = services.now;
-        let Some(search) = self.searches.get_mut(&replica.id) else { return Ok(()) };
+        let Some(search) = self.searches.get_mut(&id) else { return Ok(()) };
         let CorruptEntries { first, last, .. } = search.corrupt;
         let options = replica.node().options();
-        let timeout_ns = options.election_max_ns.saturating_mul(COPY_TIMEOUTS);
+        let timeout_ns = options
+            .election_max_ns
+            .saturating_mul(COPY_TIMEOUTS << search.resignations.min(DOUBLINGS_MAX));
         search.round_at = now.plus(options.heartbeat_ns);
 
         let covered = covered_index(replica.node());
@@ -190,7 +221,7 @@ impl EntryRepair {
         let term = node.term_at(first).filter(|_| first <= last && last <= node.durable());
         let Some(wanted) = term.map(|term| LogPosition::new(term, first)) else {
             // A pending write compacts or truncates the entries.
-            self.start(services, |_| Ok(None));
+            self.start(Job::Survey, services, |_| Ok(()));
             return Ok(());
         };
         if !self.is_enabled {
@@ -227,6 +258,8 @@ impl EntryRepair {
             if mem::replace(&mut search.has_offered_leadership, true) {
                 // No successor could catch up, but the others may elect one without this log.
                 replica.step(now, Input::StepDown);
+                search.resignations += 1;
+                search.overdue_at = now;
             } else {
                 replica.hand_over_to_further(now, services.peers);
             }
@@ -246,13 +279,17 @@ impl EntryRepair {
             return;
         }
         if let EntriesMessage::Request { last, bytes_max } = message {
-            self.respond(from, first, last, bytes_max, replica, services);
+            let request = Request { from, origin, first, last, bytes_max };
+            self.supplier.on_request(request, replica, services);
             return;
         }
 
         let now = services.now;
         let node = replica.node();
-        let Some(search) = self.searches.get_mut(&origin.group) else { return };
+        let search = self.searches.range_mut((origin.group, first.index)..).next();
+        let Some((_, search)) = search.filter(|((group, _), _)| *group == origin.group) else {
+            return;
+        };
         // After a truncation, the node has other entries than the store until they are durable.
         let is_stored = search.corrupt.last <= node.durable() && has_entry(node, first);
         if search.wanted != Some(first) || !is_stored {
@@ -264,8 +301,9 @@ impl EntryRepair {
                 let entries = decode_entries(entries).unwrap_or_default();
                 let entries = matching_prefix(&entries, node, search.corrupt.last);
                 let copy = EntryCopy { entries, is_intact };
-                self.start(services, move |storage| {
-                    storage.repair_entries(origin.group, copy).map(|()| None)
+                let job = if is_intact { Job::Replace } else { Job::Reconstruct };
+                self.start(job, services, move |storage| {
+                    storage.repair_entries(origin.group, copy)
                 });
             }
             EntriesMessage::Covered(index) => {
@@ -298,65 +336,30 @@ impl EntryRepair {
         }
     }
 
-    fn respond(
-        &mut self,
-        to: NodeId,
-        first: LogPosition,
-        last: LogIndex,
-        bytes_max: u64,
-        replica: &HostedReplica,
-        services: &mut Services<'_>,
-    ) {
-        let node = replica.node();
-        let origin = node.origin();
-        let frame = move |message| EntriesFrame { origin, first, message };
-
-        if first.index > node.log_base().index && !has_entry(node, first) {
-            if node.can_vote() && !replica.is_blank() {
-                let (incarnation, term) = (replica.incarnation(), node.durable_term());
-                send(to, frame(EntriesMessage::Lacking { incarnation, term }), services);
-            }
-            return;
-        }
-
-        let covered = covered_index(node);
-        self.start(services, move |storage| {
-            let copy = storage.read_copy(origin.group, first.index, last, bytes_max)?;
-            let message = match copy.filter(|copy| starts_with_data(&copy.entries, first)) {
-                Some(copy) => {
-                    let mut entries = Vec::new();
-                    encode_entries(&copy.entries, &mut entries);
-                    EntriesMessage::Copy { entries: entries.into(), is_intact: copy.is_intact }
-                }
-                None if first.index <= covered => EntriesMessage::Covered(covered),
-                None => return Ok(None),
-            };
-            Ok(Some((to, frame(message))))
-        });
-    }
-
-    /// Runs `job` on the log, and then looks up the corrupt entries again.
+    /// Runs `work` on the log and then looks up the corrupt entries, unless such a `job` is in flight.
     fn start(
         &mut self,
+        job: Job,
         services: &mut Services<'_>,
-        job: impl FnOnce(&mut Storage) -> Result<Response, StoreError> + Send + 'static,
+        work: impl FnOnce(&mut Storage) -> Result<(), StoreError> + Send + 'static,
     ) {
-        if self.jobs >= JOBS_MAX {
+        if !self.jobs.insert(job) {
             return;
         }
 
-        self.jobs += 1;
         services.outbox.run(services.disk.on_storage(move |storage| {
-            let response = job(storage)?;
-            Ok(DiskDone::Entries(Done { corrupt: storage.corrupt_entries(), response }))
+            work(storage)?;
+            Ok(DiskDone::Entries(Done(Outcome::Repaired(job, storage.corrupt_entries()))))
         }));
     }
 
-    pub(super) fn on_done(&mut self, done: Done, services: &mut Services<'_>) {
-        self.jobs -= 1;
-        self.on_found(done.corrupt, services.outbox);
-        if let Some((to, frame)) = done.response {
-            send(to, frame, services);
+    pub(super) fn on_done(&mut self, Done(outcome): Done, services: &mut Services<'_>) {
+        match outcome {
+            Outcome::Repaired(job, corrupt) => {
+                self.jobs.remove(&job);
+                self.on_found(corrupt, services.outbox);
+            }
+            Outcome::Read(response) => self.supplier.on_read(response, services),
         }
     }
 }
@@ -380,14 +383,6 @@ fn has_older_leader(node: &Node, services: &Services<'_>) -> bool {
     let peers = services.peers;
     let leader = node.leader_hint().filter(|leader| peers.greeting(*leader).is_some());
     leader.is_some_and(|leader| peers.version_with_rules(leader).is_none())
-}
-
-/// Returns whether `entries` start at `first` with more than the digest that a witness stores.
-fn starts_with_data(entries: &Entries, first: LogPosition) -> bool {
-    entries
-        .iter()
-        .next()
-        .is_some_and(|stored| stored.position == first && !stored.entry.kind.is_stub())
 }
 
 /// Returns the first of a peer's `entries` up to `last` that `node` has too. Equal positions imply equal
