@@ -86,6 +86,14 @@ impl Server {
         self.disk.fork().mount().list()
     }
 
+    /// Returns whether further damage has deleted all files of a server that awaits its repair. Its
+    /// directory then looks like a new volume.
+    pub(super) fn has_lost_every_file(&self) -> bool {
+        self.is_being_repaired
+            && self.damage.is_some()
+            && self.file_names().is_ok_and(|names| names.is_empty())
+    }
+
     pub(super) fn may_have_lost_record(&self) -> bool {
         let has_record =
             self.file_names().is_ok_and(|names| names.iter().any(|name| name == "MEMBERS"));

@@ -25,18 +25,26 @@ impl<A: Application> World<'_, A> {
     /// Starts the server on `host` on an empty directory with its usual command line, by mistake.
     pub(super) fn lose_volume(&mut self, host: usize) -> bool {
         // Servers whose initial peers have no data cannot tell this from their first start.
-        let start = self.servers[host].start;
         let mut initial = self.servers[..self.schedule.plan.voters as usize].iter();
         let is_noticeable =
             initial.any(|peer| peer.id != self.servers[host].id && self.has_first_disk(peer.id));
-        if !is_noticeable || !self.lose_disk(host) {
+        if !is_noticeable || !self.tolerates_loss_of(host) {
             return false;
         }
+
+        self.power_off(host, 0);
+        self.start_on_empty_volume(host);
+        true
+    }
+
+    /// Starts the server on `host`, which is down, with its usual command line and without its data.
+    pub(super) fn start_on_empty_volume(&mut self, host: usize) {
+        let start = self.servers[host].start;
+        self.replace_disk(host);
 
         self.count(Point::StartedOnEmptyVolume);
         self.servers[host].start = start;
         self.servers[host].is_held = false;
-        true
     }
 
     /// Deletes the directory of the running server on `host`. Its open files keep working.

@@ -235,6 +235,9 @@ impl<A: Application> World<'_, A> {
         } else if self.servers[host].disk.is_deleted() {
             self.replace_disk(host); // The last open file is gone with the process.
             return;
+        } else if self.servers[host].has_lost_every_file() {
+            self.start_on_empty_volume(host);
+            return;
         }
 
         // Old code on a new disk is as wrong as a downgrade, because the raise may complete without it.
