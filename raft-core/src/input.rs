@@ -178,7 +178,7 @@ pub enum Input {
     /// Reports that the entries up to this index cannot be read, because some are corrupt on disk.
     ///
     /// If the node's snapshot covers them, the node compacts its log. Otherwise a follower requests a
-    /// snapshot from its leader. In any other state the input is rejected as stale.
+    /// snapshot from its leader, until it has one or times out. In any other state the input is rejected as stale.
     EntriesLost(LogIndex),
     /// Makes a leader or a candidate step down, and truncates its log from this uncommitted entry,
     /// which is corrupt on disk.

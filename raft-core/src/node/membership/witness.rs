@@ -32,7 +32,7 @@ impl Node {
     pub(crate) fn data_state(&self) -> DataState {
         let newest = self.snapshots.newest.as_deref();
         let with_data = newest.filter(|meta| !meta.lacks_data());
-        if self.changes.stubs > with_data.map_or(LogIndex::ZERO, SnapshotMeta::index) {
+        if self.last_without_payload() > with_data.map_or(LogIndex::ZERO, SnapshotMeta::index) {
             if self.changes.witness_from.is_some() {
                 DataState::Witness
             } else {
@@ -43,6 +43,11 @@ impl Node {
         } else {
             DataState::Complete
         }
+    }
+
+    /// Returns the highest index whose payload this disk may lack, or 0.
+    fn last_without_payload(&self) -> LogIndex {
+        self.changes.stubs.max(self.changes.lost)
     }
 
     /// Returns whether this disk may lack a payload that no snapshot with data covers.
@@ -65,7 +70,7 @@ impl Node {
     /// without payloads, as a witness. It then requests a full snapshot, and acknowledges nothing
     /// as a data member until it has one.
     pub(crate) fn wants_data(&self) -> bool {
-        self.changes.needs_data && self.lacks_data()
+        (self.changes.needs_data || self.changes.lost > LogIndex::ZERO) && self.lacks_data()
     }
 
     /// Returns the index that an incoming snapshot must exceed to be useful to this node. This is
@@ -78,7 +83,7 @@ impl Node {
 
     /// Returns the index that a snapshot must exceed to cover the stubs of this former witness.
     pub(crate) fn data_needed_above(&self) -> LogIndex {
-        let needed = self.changes.stubs.max(self.machine.emitted);
+        let needed = self.last_without_payload().max(self.machine.emitted);
         needed.max(self.snapshots.newest_index().next()).prev()
     }
 

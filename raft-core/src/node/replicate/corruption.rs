@@ -8,33 +8,45 @@ use crate::{
     error::Rejected,
     input::Changed,
     node::Node,
+    output::Output,
     types::{LogIndex, LogPosition, Role},
 };
 
 impl Node {
     pub(crate) fn on_entries_lost(&mut self, upto: LogIndex) -> Result<(), Rejected> {
         self.check_in_service()?;
-        if upto <= self.log.base().index || upto > self.log.last_index() {
-            return Err(Rejected::Stale);
-        }
-
         let covered = self.snapshots.newest_index();
         if upto <= covered.min(self.machine.applied) {
-            self.compact_to(upto);
+            if upto > self.log.base().index {
+                self.compact_to(upto);
+            } else {
+                // The node may have forgotten entries that the driver still stores.
+                self.outbox.push_back(Output::CompactTo(upto));
+            }
             return Ok(());
         }
 
-        let needs_entries = upto > covered && upto > self.machine.emitted;
-        if !needs_entries || self.role() != Role::Follower || !self.own_seat.holds_data() {
+        let is_needed = upto > covered.max(self.machine.emitted) && upto <= self.log.last_index();
+        let can_ask =
+            self.role() == Role::Follower && self.leader.is_some() && self.own_seat.holds_data();
+        if !is_needed || !can_ask || self.snapshots.incoming().is_some() {
             return Err(Rejected::Stale);
         }
 
         // Like a former witness, this node has the positions of the entries without their data.
-        self.stub_appended(upto);
-        self.changes.needs_data = true;
+        self.changes.lost = self.changes.lost.max(upto);
         self.changed(Changed::LIFECYCLE);
         self.report_match();
         Ok(())
+    }
+
+    /// Stops asking for a snapshot in place of corrupt entries, which keeps this node from campaigning.
+    pub(crate) fn forget_lost_entries(&mut self) {
+        if self.changes.lost > LogIndex::ZERO {
+            self.changes.lost = LogIndex::ZERO;
+            self.changes.free_if_empty();
+            self.changed(Changed::LIFECYCLE);
+        }
     }
 
     /// A leader or candidate has acknowledged nothing in its term, and the members of the quorum accept

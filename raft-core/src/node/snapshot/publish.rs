@@ -54,6 +54,7 @@ impl Node {
 
         // The snapshot covers any pending read of entries, or else the read is requested again.
         self.machine.cancel_fetch();
+        self.forget_lost_entries();
         if meta.lacks_data() {
             self.stub_appended(position.index);
         }

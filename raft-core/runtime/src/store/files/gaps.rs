@@ -185,13 +185,20 @@ impl Log {
         let Some(suspect) = self.read_suspect(gap)? else { return Ok(None) };
 
         let mut copies = vec![copy.clone()];
+        let group = gap.record.group;
         let mut next = suspect.entries.first().unwrap_or(gap.first);
-        while next < gap.first
-            && let Ok(repaired) = self.read(gap.record.group, next, gap.first.prev(), u64::MAX)
-            && let Some(last) = repaired.last()
-        {
-            next = last.index.next();
-            copies.push(repaired);
+        let last = suspect.entries.last().map_or(gap.last, |last| last.index);
+        while next <= last {
+            if let Some(gap) = self.gap_at(group, next) {
+                next = gap.last.next();
+            } else if let Ok(repaired) = self.read(group, next, last, u64::MAX)
+                && let Some(end) = repaired.last()
+            {
+                next = end.index.next();
+                copies.push(repaired);
+            } else {
+                break;
+            }
         }
         Ok(suspect.reconstruct(&copies))
     }

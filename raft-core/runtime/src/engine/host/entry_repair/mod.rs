@@ -83,6 +83,8 @@ struct Search {
     corrupt: CorruptEntries,
     /// The first entry that the replica has asked for.
     wanted: Option<LogPosition>,
+    /// The entry at which the next round asks instead, because a corrupt copy has ended before it.
+    resume_at: Option<LogIndex>,
     round_at: Instant,
     /// When the replica stops relying on a copy alone.
     overdue_at: Instant,
@@ -103,6 +105,7 @@ impl Search {
         Self {
             corrupt,
             wanted: None,
+            resume_at: None,
             round_at,
             overdue_at,
             term: Term::ZERO,
@@ -218,8 +221,8 @@ impl EntryRepair {
 
         let node = replica.node();
         let first = first.max(covered.next());
-        let term = node.term_at(first).filter(|_| first <= last && last <= node.durable());
-        let Some(wanted) = term.map(|term| LogPosition::new(term, first)) else {
+        let is_stored = first <= last && last <= node.durable();
+        let Some(wanted) = position_at(node, first).filter(|_| is_stored) else {
             // A pending write compacts or truncates the entries.
             self.start(Job::Survey, services, |_| Ok(()));
             return Ok(());
@@ -239,11 +242,13 @@ impl EntryRepair {
         }
 
         let bytes_max = u64::from(services.network.limits().frame_bytes_max / 2);
+        let resumed = search.resume_at.take().and_then(|index| position_at(node, index));
+        let first = resumed.unwrap_or(wanted);
         let mut peers = node.configuration_in_force_ref().members();
         peers.retain(|peer| *peer != node.id());
         for peer in &peers {
             let message = EntriesMessage::Request { last, bytes_max };
-            send(*peer, EntriesFrame { origin: node.origin(), first: wanted, message }, services);
+            send(*peer, EntriesFrame { origin: node.origin(), first, message }, services);
         }
 
         if now < search.overdue_at {
@@ -292,7 +297,7 @@ impl EntryRepair {
         };
         // After a truncation, the node has other entries than the store until they are durable.
         let is_stored = search.corrupt.last <= node.durable() && has_entry(node, first);
-        if search.wanted != Some(first) || !is_stored {
+        if search.wanted.is_none_or(|wanted| first < wanted) || !is_stored {
             return;
         }
 
@@ -300,12 +305,19 @@ impl EntryRepair {
             EntriesMessage::Copy { entries, is_intact } => {
                 let entries = decode_entries(entries).unwrap_or_default();
                 let entries = matching_prefix(&entries, node, search.corrupt.last);
-                let copy = EntryCopy { entries, is_intact };
                 let job = if is_intact { Job::Replace } else { Job::Reconstruct };
+                if !is_intact && !self.jobs.contains(&job) {
+                    let next = entries.last().map(|end| end.index.next());
+                    search.resume_at = next.filter(|next| *next <= search.corrupt.last);
+                }
+
+                let copy = EntryCopy { entries, is_intact };
                 self.start(job, services, move |storage| {
                     storage.repair_entries(origin.group, copy)
                 });
             }
+            // The other responses count only for the first entry.
+            _ if search.wanted != Some(first) => {}
             EntriesMessage::Covered(index) => {
                 let is_needed = node.leader_hint() == Some(from) && search.overdue_at <= now;
                 if is_needed
@@ -374,8 +386,12 @@ fn covered_index(node: &Node) -> LogIndex {
     node.snapshot().map_or_default(|snapshot| snapshot.index())
 }
 
+fn position_at(node: &Node, index: LogIndex) -> Option<LogPosition> {
+    node.term_at(index).map(|term| LogPosition::new(term, index))
+}
+
 fn has_entry(node: &Node, position: LogPosition) -> bool {
-    node.term_at(position.index) == Some(position.term)
+    position_at(node, position.index) == Some(position)
 }
 
 /// Returns whether the leader runs 0.2.0 or an earlier release, which ignores requests for entries.
