@@ -114,6 +114,12 @@ impl Log {
         gaps.iter().map(describe).collect()
     }
 
+    /// Returns `index`, or the first index of `group` if the log has been compacted beyond `index`.
+    fn first_stored(&self, group: GroupId, index: LogIndex) -> LogIndex {
+        let oldest = self.index.groups.get(&group).and_then(|group| group.spans.values().next());
+        oldest.map_or(index, |span| index.max(span.first))
+    }
+
     fn gap_at(&mut self, group: GroupId, index: LogIndex) -> Option<Gap> {
         let has_index =
             |gap: &Gap| gap.record.group == group && (gap.first..=gap.last).contains(&index);
@@ -146,8 +152,7 @@ impl Log {
             Err(error) => error,
         };
 
-        let oldest = self.index.groups.get(&group).and_then(|group| group.spans.values().next());
-        let first = oldest.map_or(first, |span| first.max(span.first));
+        let first = self.first_stored(group, first);
         let Some(gap) = self.gap_at(group, first) else { return Err(error) };
         let suspect = self.read_suspect(gap)?.ok_or(error)?;
         let entries = part(&suspect.entries, first, last.min(gap.last), bytes_max);
@@ -172,7 +177,13 @@ impl Log {
         };
 
         self.begin_writing()?;
-        self.save.add_entries(group, &part(&replacement, gap.first, gap.last, u64::MAX));
+        // Earlier repairs may have split the entries of the record into several gaps.
+        for other in self.index.gaps() {
+            if (other.segment, other.record.start) == (gap.segment, gap.record.start) {
+                self.save
+                    .add_entries(group, &part(&replacement, other.first, other.last, u64::MAX));
+            }
+        }
         if self.reserve(self.save.bytes.len() as u64)?.is_err() {
             // The repair is repeated, and succeeds once the disk has room.
             self.save.clear();
@@ -186,7 +197,7 @@ impl Log {
 
         let mut copies = vec![copy.clone()];
         let group = gap.record.group;
-        let mut next = suspect.entries.first().unwrap_or(gap.first);
+        let mut next = self.first_stored(group, suspect.entries.first().unwrap_or(gap.first));
         let last = suspect.entries.last().map_or(gap.last, |last| last.index);
         while next <= last {
             if let Some(gap) = self.gap_at(group, next) {
