@@ -182,7 +182,7 @@ fn serve(serve: Serve, group: &Group) -> Result<(), Trouble> {
 }
 
 impl Serve {
-    /// Runs the server like [`serve`]. If the log is JSON, a failure becomes its last line.
+    /// Runs the server until it stops. If the log is JSON, a failure becomes its last line.
     pub fn run(self, group: &Group) -> Result<ExitCode, Trouble> {
         let is_json = self.log_format == LogFormat::Json;
         match serve(self, group) {
