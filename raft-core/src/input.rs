@@ -119,7 +119,7 @@ pub enum Input {
         /// The cause of the failure.
         failure: SendFailure,
     },
-    /// Reports that a snapshot from a leader has been received completely, verified against its
+    /// Reports that a snapshot from a peer has been received completely, verified against its
     /// digest, and stored durably. It is not yet the node's current snapshot.
     SnapshotReceived(Box<ReceivedSnapshot>),
     /// Reports that the transport cannot reach this peer. The leader switches to probing the peer
@@ -177,8 +177,9 @@ pub enum Input {
     Compact(LogIndex),
     /// Reports that the entries up to this index cannot be read, because some are corrupt on disk.
     ///
-    /// If the node's snapshot covers them, the node compacts its log. Otherwise a follower requests a
-    /// snapshot from its leader, until it has one or times out. In any other state the input is rejected as stale.
+    /// If the node's snapshot covers them, the node compacts its log. If the state machine still needs
+    /// them, the node accepts a snapshot in their place, which the driver fetches from any peer. In any
+    /// other state the input is rejected as stale.
     EntriesLost(LogIndex),
     /// Makes a leader or a candidate step down, and truncates its log from this uncommitted entry,
     /// which is corrupt on disk.

@@ -265,6 +265,11 @@ impl Transfers {
     }
 
     #[cfg(feature = "rsm")]
+    pub(crate) fn is_receiving(&self) -> bool {
+        self.receiver.progress().is_some()
+    }
+
+    #[cfg(feature = "rsm")]
     pub(crate) fn is_reading(&self, file: SnapshotFile) -> bool {
         self.sources.iter().any(|source| source.file == Some(file))
     }

@@ -74,10 +74,6 @@ pub(crate) struct Changes {
     pub(crate) witness_from: Option<LogIndex>,
     /// The highest index whose payload this disk may lack, or 0 if it lacks none.
     pub(crate) stubs: LogIndex,
-    /// The last of the corrupt entries for which this follower asks its leader for a snapshot, or 0. The
-    /// driver repeats its report after a restart.
-    #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) lost: LogIndex,
     /// Whether the state machine may lack data, because this node was a witness, received a snapshot
     /// without data, or booted with its state machine behind the snapshot. Cleared when the next
     /// snapshot install is reported.
@@ -101,7 +97,6 @@ impl Empty for Changes {
         needs_data: false,
         witness_from: None,
         stubs: LogIndex::ZERO,
-        lost: LogIndex::ZERO,
         needs_install: false,
         data_gate: None,
         unannounced: false,
@@ -124,7 +119,6 @@ impl Changes {
             && !self.knows_removal
             && !self.other_incarnation
             && !self.needs_data
-            && self.lost.0 == 0
             && self.witness_from.is_none()
             && self.data_gate.is_none()
     }

@@ -256,7 +256,7 @@ digest_fields!(Changes {
     needs_install,
     data_gate,
     unannounced
-} skip { lost });
+});
 digest_fields!(OpenChange { ticket: whole, stage: whole, expires });
 digest_fields!(Deferred { high, low, minted, batch_due_at, batch_due, deadline, appended: whole });
 digest_fields!(Queue { waiting, bytes });

@@ -58,7 +58,7 @@ impl Exports {
         self.files.iter().map(|export| export.expires_at).min()
     }
 
-    /// Queues the node's request to send a snapshot that has no usable file.
+    /// Queues a request to send a snapshot that has no usable file.
     pub(super) fn on_send(&mut self, send: SendSnapshot) {
         self.sends.retain(|earlier| earlier.to != send.to);
         self.sends.push(send);
@@ -141,10 +141,16 @@ impl<M: Format, C: Clone> Server<M, C> {
         }
 
         // The node keeps trying a peer that is down, which must not cost an export each time.
-        let is_responsive = node.peers().any(|peer| peer.peer == send.to && !peer.silent);
+        let has_asked = send.id == SnapshotId::EXPORT;
+        let is_responsive =
+            has_asked || node.peers().any(|peer| peer.peer == send.to && !peer.silent);
+        let suits = |meta: &SnapshotMeta| {
+            if has_asked { meta.has_data_for(send.to) } else { node.snapshot_suits(send.to, meta) }
+        };
+
         match newest.filter(|export| export.meta.index() >= send.meta.index()) {
             None if is_responsive => return false,
-            Some(export) if is_responsive && node.snapshot_suits(send.to, &export.meta) => {
+            Some(export) if is_responsive && suits(&export.meta) => {
                 let send = SendSnapshot { meta: export.meta.clone(), ..send.clone() };
                 self.transfers.send_file(now, send, Some(export.file));
             }

@@ -29,7 +29,7 @@ use alloc::{
 
 use crate::{
     Accepted, Capacity, Incarnation, Input, Instant, Lifecycle, LogIndex, Node, NodeId, Output,
-    Rejected, Role, SnapshotId, SnapshotMeta, SnapshotTaken, TransferRequest,
+    Rejected, Role, SendSnapshot, SnapshotId, SnapshotMeta, SnapshotTaken, TransferRequest,
     chunk::ChunkMessage,
     client::{
         RequestHandler, Tag,
@@ -352,6 +352,36 @@ impl<M: Format, C: Clone> Server<M, C> {
         self.take_replacement_snapshot(now);
     }
 
+    /// Sends the newest snapshot to a member that needs it in place of corrupt entries; see
+    /// [`Input::EntriesLost`]. This server need not lead. Does nothing if it has no snapshot with data.
+    pub fn send_snapshot(&mut self, now: Instant, to: NodeId) {
+        let node = self.node();
+        let Some(meta) = node.snapshot().filter(|meta| meta.has_data_for(to)) else { return };
+
+        let send = SendSnapshot {
+            id: SnapshotId::EXPORT,
+            to,
+            to_incarnation: self.disk_of(to),
+            term: node.term(),
+            origin: node.origin(),
+            meta: meta.clone(),
+        };
+        self.start_transfer(now, send);
+    }
+
+    /// Returns whether a peer is transferring a snapshot to this server.
+    pub fn is_receiving_snapshot(&self) -> bool {
+        self.transfers.is_receiving()
+    }
+
+    fn start_transfer(&mut self, now: Instant, send: SendSnapshot) {
+        if self.needs_export(&send.meta) {
+            self.exports.get_or_insert_default().on_send(send);
+        } else {
+            self.transfers.send(now, send);
+        }
+    }
+
     /// Proposes an entry without a command. Returns `false` if the node rejects it, for example
     /// because it is not the leader.
     pub fn propose_empty(&mut self, now: Instant) -> bool {
@@ -563,10 +593,7 @@ impl<M: Format, C: Clone> Server<M, C> {
                     self.todo.push_back(Todo::Send(message.to, Frame::Raft(bytes.into())));
                 }
             }
-            Output::SendSnapshot(send) if self.needs_export(&send.meta) => {
-                self.exports.get_or_insert_default().on_send(*send);
-            }
-            Output::SendSnapshot(send) => self.transfers.send(now, *send),
+            Output::SendSnapshot(send) => self.start_transfer(now, *send),
             Output::DiscardSnapshot(stage) => self.journal.discard(stage),
             Output::Halted(reason) => return Err(Halted::Node(reason)),
             output => {

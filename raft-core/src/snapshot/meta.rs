@@ -7,7 +7,7 @@
 use crate::{
     membership::configuration::Configuration,
     settings::Settings,
-    types::{LogIndex, LogPosition},
+    types::{LogIndex, LogPosition, NodeId},
 };
 
 /// The metadata of a snapshot. The driver must store all of it together with the snapshot data.
@@ -74,6 +74,12 @@ impl SnapshotMeta {
     #[must_use]
     pub const fn lacks_data(&self) -> bool {
         self.size_bytes == 0 && self.digest == Self::WITHOUT_DATA
+    }
+
+    /// Returns whether `member` can restore its state machine from this snapshot. A witness has none.
+    #[must_use]
+    pub fn has_data_for(&self, member: NodeId) -> bool {
+        !self.lacks_data() && !self.configuration.is_witness(member)
     }
 
     /// The placeholder for the size of a checkpoint. No snapshot of a replica is as short as this.

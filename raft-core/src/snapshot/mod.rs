@@ -30,7 +30,7 @@ pub struct SnapshotId {
 }
 
 impl SnapshotId {
-    /// The id of a snapshot that a server exports without a request of its node.
+    /// The id of a snapshot that a server exports or sends without a request of its node.
     #[cfg(feature = "rsm")]
     pub(crate) const EXPORT: Self = Self { tag: 0, number: 0 };
 

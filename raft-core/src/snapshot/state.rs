@@ -127,6 +127,9 @@ pub(crate) struct Snapshots {
     pub(crate) wanted: bool,
     /// The earliest time to retry after taking a snapshot failed.
     pub(crate) retry_at: Lazy<Option<Instant>>,
+    /// The last corrupt entry that a peer's snapshot is to replace. It has no effect once the state machine
+    /// has passed it.
+    pub(crate) lost: LogIndex,
     /// The snapshot that the next write must publish.
     pub(crate) pending: Option<Box<PublishSnapshot>>,
     /// The snapshots that pending writes publish, oldest first.
@@ -173,6 +176,7 @@ impl Snapshots {
             taking: None,
             wanted: false,
             retry_at: Lazy::default(),
+            lost: LogIndex::ZERO,
             pending: None,
             publishing: Lazy::default(),
             installing: Lazy::default(),
@@ -264,6 +268,7 @@ impl Snapshots {
         word(self.taking.as_ref().map_or(u64::MAX, |taking| taking.index().0));
         word(u64::from(self.wanted) | (u64::from(self.founding) << 1));
         word(self.retry_at.map_or(u64::MAX, |at| at.since(now)));
+        word(self.lost.0);
         word(self.incoming().map_or(u64::MAX, |at| at.0));
         word(self.publishing.len() as u64);
         word(self.installing.map_or(u64::MAX, |at| at.0));
@@ -309,6 +314,6 @@ pub(crate) struct SnapshotThreshold {
 
 // `not_due` and `supply_due` are skipped, because they only avoid checks that would find nothing.
 digest_fields!(Snapshots {
-    newest: whole, minted, handed_out: whole, sizes: whole, taking: whole, wanted, retry_at,
+    newest: whole, minted, handed_out: whole, sizes: whole, taking: whole, wanted, retry_at, lost,
     pending: whole, publishing: whole, installing, install_again, founding, unwanted: whole
 } skip { not_due, supply_due, other_groups });

@@ -44,7 +44,7 @@ pub enum Defence {
     EntriesCorrupt,
     /// The last corrupt entries of a server were replaced, compacted or truncated.
     EntriesRepaired,
-    /// A follower asked for a snapshot, because its leader had compacted the entries that were corrupt.
+    /// A replica asked a peer for its snapshot, because no peer had a copy of its corrupt entries.
     EntriesFromSnapshot,
     /// A replica dropped a corrupt entry that a quorum lacked.
     EntriesDiscarded,

@@ -1,6 +1,6 @@
 //! Running with entries that are corrupt in the store, until they are replaced or compacted.
 
-use raft_core::{Entries, GroupId, LogIndex};
+use raft_core::{Entries, GroupId, LogIndex, driver::Journal};
 
 use super::{CorruptEntries, EntryCopy, Storage, Store, StoreError, dir::PIECE_BYTES};
 
@@ -75,6 +75,18 @@ impl Storage {
             Err(_) if explains_failure(store, group, first) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Makes sure that damage to the entries which the snapshot in `state` covers spares the later ones.
+    pub(super) fn separate_covered_entries(
+        &mut self,
+        group: GroupId,
+        state: &[u8],
+    ) -> Result<(), StoreError> {
+        let first = Journal::covered_index(state).map_err(StoreError::other)?.next();
+        self.write(|store| {
+            store.as_files().map_or(Ok(()), |files| files.start_record_at(group, first))
+        })
     }
 
     /// Replaces corrupt entries with the help of a peer's `copy`, which must have the same terms.

@@ -6,8 +6,9 @@ use std::{
     time::Duration,
 };
 
-use raft_core::Role;
+use raft_core::{ConfigAction, ConfigChange, NodeId, Role};
 use raft_runtime::{Error, Health, Maintenance, ReadLevel};
+use tokio::task::JoinSet;
 
 use crate::{
     cluster::{Cluster, ELECTION_TIMEOUT, Kind, wait_until},
@@ -185,6 +186,58 @@ fn an_only_member_starts_if_a_snapshot_covers_the_corrupt_entry() {
     cluster.start_with(1, config(&cluster)).unwrap();
     cluster.write(1);
     cluster.wait_until_healed();
+}
+
+#[test]
+fn an_only_voter_installs_the_snapshot_of_a_learner() {
+    let mut cluster = Cluster::<List>::new(Kind::Files);
+    cluster.start(&[2, 3]);
+    cluster.snapshot_entries = 10_000;
+    cluster.start(&[1]);
+    cluster.write(1);
+    wait_until("n1 led", || cluster.server(1).admin().transfer_to(1).wait().is_ok());
+    for node in [2, 3].map(NodeId) {
+        let demotion =
+            ConfigChange { expect: None, action: ConfigAction::Demote { node }, force: false };
+        cluster.server(1).admin().change(demotion).wait().unwrap();
+    }
+    cluster.write(60);
+    cluster.wait_until_healed();
+
+    cluster.stop(&[1]);
+    corrupt_write(&cluster, 1, 3);
+    cluster.start(&[1]);
+    cluster.write(1);
+    cluster.wait_until_healed();
+    assert_nothing_was_rebuilt(&cluster);
+}
+
+#[test]
+fn an_only_member_starts_if_the_corrupt_entry_was_saved_with_entries_after_the_snapshot() {
+    let mut cluster = Cluster::<List>::new(Kind::Files);
+    let config = |cluster: &Cluster<List>| {
+        let apply_singly = |options: &mut raft_core::Options| {
+            options.snapshot_keep_entries = 1_000;
+            options.apply_inflight_entries_max = 1;
+        };
+        cluster.config(1).peers([(1, "a")]).options(apply_singly)
+    };
+    cluster.start_with(1, config(&cluster)).unwrap();
+    cluster.write(1);
+
+    // Concurrent writes share a record, in the middle of which the snapshot becomes due.
+    let write = |number| cluster.server(1).write((number, "x".repeat(300))).into_future();
+    let executor = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let replies =
+        executor.block_on(async { JoinSet::from_iter((2..=24).map(write)).join_all().await });
+    replies.into_iter().for_each(Result::unwrap);
+    let list = cluster.server(1).read(()).wait().unwrap();
+    assert_eq!(list.len(), 25);
+    cluster.stop(&[1]);
+
+    corrupt_write(&cluster, 1, 8);
+    cluster.start_with(1, config(&cluster)).unwrap();
+    assert_eq!(cluster.server(1).read(()).wait().unwrap(), list);
 }
 
 #[test]

@@ -35,9 +35,6 @@ impl Node {
     /// Handles expiry of the election timer, starting an election unless something requires the
     /// node to wait.
     pub(crate) fn on_election_timeout(&mut self) {
-        // No leader will send that snapshot, and this node may have the only log that can win.
-        self.forget_lost_entries();
-
         // Wait until the last entry's label (a number set by the application) has been read from
         // disk, because entries appended by a new leader or a forced recovery inherit it.
         self.request_last_label();

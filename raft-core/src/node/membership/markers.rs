@@ -135,7 +135,6 @@ impl Node {
         }
         self.skips_truncated(from);
         self.changes.stubs = self.changes.stubs.min(from.prev());
-        self.forget_lost_entries();
 
         let configuration_changed = self.markers.history.truncate_from(from);
         if self.markers.newest.index >= from {

@@ -192,10 +192,6 @@ impl Node {
         self.changes.knows_removal = self.hard.removed > LogIndex::ZERO;
 
         let holds_data = self.own_seat.holds_data();
-        if !holds_data {
-            self.forget_lost_entries();
-        }
-
         // Entries that this node stored without payloads, as a witness, must be replaced now that
         // it has to hold the data.
         let must_replace_stubs = holds_data

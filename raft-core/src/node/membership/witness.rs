@@ -10,7 +10,7 @@ use crate::{
     node::Node,
     peer::{Content, Peer},
     snapshot::meta::SnapshotMeta,
-    types::{LogIndex, LogPosition, Role},
+    types::{LogIndex, Role},
 };
 
 /// How much of the group's data a node holds. A witness stores stubs instead of entries, so a
@@ -32,7 +32,7 @@ impl Node {
     pub(crate) fn data_state(&self) -> DataState {
         let newest = self.snapshots.newest.as_deref();
         let with_data = newest.filter(|meta| !meta.lacks_data());
-        if self.last_without_payload() > with_data.map_or(LogIndex::ZERO, SnapshotMeta::index) {
+        if self.changes.stubs > with_data.map_or(LogIndex::ZERO, SnapshotMeta::index) {
             if self.changes.witness_from.is_some() {
                 DataState::Witness
             } else {
@@ -43,11 +43,6 @@ impl Node {
         } else {
             DataState::Complete
         }
-    }
-
-    /// Returns the highest index whose payload this disk may lack, or 0.
-    fn last_without_payload(&self) -> LogIndex {
-        self.changes.stubs.max(self.changes.lost)
     }
 
     /// Returns whether this disk may lack a payload that no snapshot with data covers.
@@ -70,31 +65,13 @@ impl Node {
     /// without payloads, as a witness. It then requests a full snapshot, and acknowledges nothing
     /// as a data member until it has one.
     pub(crate) fn wants_data(&self) -> bool {
-        (self.changes.needs_data || self.changes.lost > LogIndex::ZERO) && self.lacks_data()
-    }
-
-    /// Returns the index that an incoming snapshot must exceed to be useful to this node. This is
-    /// normally the commit index, but may be lower for a former witness that needs the data.
-    #[must_use]
-    pub fn snapshot_above(&self) -> LogIndex {
-        // A snapshot between the commit index and the last stub helps if it replaces the log.
-        if self.wants_data() { self.data_needed_above().min(self.commit) } else { self.commit }
+        self.changes.needs_data && self.lacks_data()
     }
 
     /// Returns the index that a snapshot must exceed to cover the stubs of this former witness.
     pub(crate) fn data_needed_above(&self) -> LogIndex {
-        let needed = self.last_without_payload().max(self.machine.emitted);
+        let needed = self.changes.stubs.max(self.machine.emitted);
         needed.max(self.snapshots.newest_index().next()).prev()
-    }
-
-    /// Returns whether a snapshot at `at`, although already committed here, supplies data that this
-    /// former witness lacks.
-    pub(crate) fn fills_stubs(&self, at: LogPosition) -> bool {
-        self.wants_data()
-            && at.index > self.data_needed_above()
-            && self.snapshots.incoming().is_none_or(|incoming| at.index > incoming)
-            && self.log.matches(at)
-            && self.writes.has_issued_upto(at.index)
     }
 
     /// Records that the log entry at `index` holds a digest in place of its payload.

@@ -6,7 +6,6 @@
 
 use crate::{
     error::Rejected,
-    input::Changed,
     node::Node,
     output::Output,
     types::{LogIndex, LogPosition, Role},
@@ -27,26 +26,18 @@ impl Node {
         }
 
         let is_needed = upto > covered.max(self.machine.emitted) && upto <= self.log.last_index();
-        let can_ask =
-            self.role() == Role::Follower && self.leader.is_some() && self.own_seat.holds_data();
-        if !is_needed || !can_ask || self.snapshots.incoming().is_some() {
+        if !is_needed || !self.own_seat.holds_data() {
             return Err(Rejected::Stale);
         }
 
-        // Like a former witness, this node has the positions of the entries without their data.
-        self.changes.lost = self.changes.lost.max(upto);
-        self.changed(Changed::LIFECYCLE);
-        self.report_match();
+        self.snapshots.lost = upto;
         Ok(())
     }
 
-    /// Stops asking for a snapshot in place of corrupt entries, which keeps this node from campaigning.
-    pub(crate) fn forget_lost_entries(&mut self) {
-        if self.changes.lost > LogIndex::ZERO {
-            self.changes.lost = LogIndex::ZERO;
-            self.changes.free_if_empty();
-            self.changed(Changed::LIFECYCLE);
-        }
+    /// Returns the index that a snapshot must exceed, while the state machine waits for corrupt entries.
+    pub(crate) fn lost_entries_above(&self) -> Option<LogIndex> {
+        let available = self.snapshots.newest_index().max(self.machine.emitted);
+        (self.snapshots.lost > available).then_some(available)
     }
 
     /// A leader or candidate has acknowledged nothing in its term, and the members of the quorum accept

@@ -23,13 +23,13 @@ impl Node {
     /// Switches the in-memory state to the snapshot `meta`, and schedules it to be published by the
     /// next write.
     ///
-    /// The caller must have checked that the snapshot is above the commit index, supplies data for
-    /// stubs, or is this node's first configuration.
+    /// The caller must have checked that the snapshot is above the commit index, supplies missing
+    /// data, or is this node's first configuration.
     pub(crate) fn publish_snapshot(&mut self, stage: Option<StageId>, meta: SnapshotMeta) {
         let position = meta.position;
         let blank = self.configuration.is_blank();
         assert!(
-            position.index > self.commit || blank || self.fills_stubs(position),
+            position.index > self.commit || blank || self.supplies_data(position),
             "a snapshot never reverts committed state (inv:monotone)"
         );
         assert!(self.snapshots.pending.is_none(), "a write publishes at most one snapshot");
@@ -54,7 +54,6 @@ impl Node {
 
         // The snapshot covers any pending read of entries, or else the read is requested again.
         self.machine.cancel_fetch();
-        self.forget_lost_entries();
         if meta.lacks_data() {
             self.stub_appended(position.index);
         }

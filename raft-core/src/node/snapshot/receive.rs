@@ -1,9 +1,11 @@
-//! Handling of snapshots received from a leader (thesis §5.1).
+//! Handling of received snapshots (thesis §5.1).
 //!
 //! The node learns of a snapshot only when the driver has staged it completely and durably. As with
 //! an append, a stale term gets a reply and a newer term is adopted. A snapshot that is already
-//! committed locally is discarded. The driver's report may come long after the leader sent the
-//! data, so unlike an `InstallMeta` message it does not count as contact with the leader.
+//! committed locally is discarded, unless it replaces stubs or corrupt entries.
+//!
+//! A snapshot holds only committed state, so any member may send one. Unlike an `InstallMeta` message, it
+//! therefore does not show who leads.
 
 use crate::{
     error::Rejected,
@@ -11,10 +13,13 @@ use crate::{
     node::{Node, validate::is_position},
     note::Note,
     snapshot::{ReceivedSnapshot, meta::SnapshotMeta},
-    types::{ClusterId, LogIndex, NUMBER_MAX, NodeId, Origin, RecoveryEpoch, Role, StageId, Term},
+    types::{
+        ClusterId, LogIndex, LogPosition, NUMBER_MAX, NodeId, Origin, RecoveryEpoch, Role, StageId,
+        Term,
+    },
 };
 
-/// The decision on a snapshot from the current leader.
+/// The decision on a snapshot that was sent in the current term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     Publish,
@@ -25,6 +30,29 @@ enum Verdict {
 }
 
 impl Node {
+    /// Returns the index that an incoming snapshot must exceed to be useful to this node. This is
+    /// normally the commit index, but may be lower for a former witness that needs the data, and after
+    /// [`Input::EntriesLost`](crate::Input::EntriesLost).
+    #[must_use]
+    pub fn snapshot_above(&self) -> LogIndex {
+        // A snapshot between the commit index and the last stub helps if it replaces the log.
+        self.missing_data_above().map_or(self.commit, |above| above.min(self.commit))
+    }
+
+    /// Returns the index that a snapshot must exceed to supply data that the log cannot, if there is any.
+    fn missing_data_above(&self) -> Option<LogIndex> {
+        if self.wants_data() { Some(self.data_needed_above()) } else { self.lost_entries_above() }
+    }
+
+    /// Returns whether a snapshot at `at`, although already committed here, supplies data that this
+    /// node lacks.
+    pub(super) fn supplies_data(&self, at: LogPosition) -> bool {
+        self.missing_data_above().is_some_and(|above| at.index > above)
+            && self.snapshots.incoming().is_none_or(|incoming| at.index > incoming)
+            && self.log.matches(at)
+            && self.writes.has_issued_upto(at.index)
+    }
+
     pub(crate) fn on_snapshot_received(
         &mut self,
         received: ReceivedSnapshot,
@@ -34,9 +62,6 @@ impl Node {
         self.check_origin(origin)?;
         if from == self.hard.node || term == Term::ZERO || term.0 > NUMBER_MAX {
             return Err(Rejected::Malformed);
-        }
-        if term == self.hard.term {
-            self.check_leader(from)?;
         }
         self.check_meta(&meta, term)?;
         if meta.index() == LogIndex::ZERO {
@@ -51,12 +76,13 @@ impl Node {
             return Ok(());
         }
 
-        self.admit_non_member(from);
-        self.become_follower(term, Some(from));
+        if term > self.hard.term {
+            self.become_follower(term, None);
+        }
         if self.configuration.is_blank() {
             self.adopt_identity(origin.cluster, origin.epoch);
         }
-        if self.on_leader_snapshot(Some(stage), meta) != Verdict::Publish {
+        if self.on_valid_snapshot(Some(stage), meta) != Verdict::Publish {
             self.snapshots.unwanted.push(stage);
         }
         Ok(())
@@ -93,7 +119,7 @@ impl Node {
         }
 
         self.on_leader_contact(from, install.round, install.meta.index());
-        self.on_leader_snapshot(None, *install.meta);
+        self.on_valid_snapshot(None, *install.meta);
         Ok(())
     }
 
@@ -105,7 +131,7 @@ impl Node {
         if has_other_leader { Err(Rejected::Malformed) } else { Ok(()) }
     }
 
-    /// Rejects snapshot metadata that is for another state machine, or that no correct leader of
+    /// Rejects snapshot metadata that is for another state machine, or that no correct member in
     /// `term` could have sent.
     fn check_meta(&self, meta: &SnapshotMeta, term: Term) -> Result<(), Rejected> {
         if meta.machine_id != self.options.machine_id {
@@ -128,11 +154,11 @@ impl Node {
         if is_valid { Ok(()) } else { Err(Rejected::Malformed) }
     }
 
-    /// Publishes a validated snapshot from the current leader if this node can use it.
-    fn on_leader_snapshot(&mut self, stage: Option<StageId>, meta: SnapshotMeta) -> Verdict {
+    /// Publishes a snapshot that was sent in the current term, if this node can use it.
+    fn on_valid_snapshot(&mut self, stage: Option<StageId>, meta: SnapshotMeta) -> Verdict {
         let index = meta.index();
         let blank = self.configuration.is_blank();
-        let verdict = if index <= self.commit && !blank && !self.fills_stubs(meta.position) {
+        let verdict = if index <= self.commit && !blank && !self.supplies_data(meta.position) {
             Verdict::Known
         } else if self.snapshots.pending.is_some() {
             Verdict::Busy
@@ -142,6 +168,10 @@ impl Node {
         self.note(Note::SnapshotJudged { index, taken: verdict == Verdict::Publish });
 
         if verdict == Verdict::Publish {
+            if self.role() != Role::Follower {
+                self.step_down();
+            }
+
             // Persist the newcomer flags in the same write as the node's first configuration.
             if blank {
                 let hard = self.hard.change(&mut self.writes);
@@ -152,6 +182,10 @@ impl Node {
                 self.hard.change(&mut self.writes).newcomer = false;
             }
             self.publish_snapshot(stage, meta);
+        }
+
+        if self.leader.is_none() || self.role() != Role::Follower {
+            return verdict;
         }
 
         // Committed entries match every leader's log.

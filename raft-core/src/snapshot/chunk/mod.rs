@@ -32,7 +32,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct StreamId {
-    /// The leader that sends the snapshot.
+    /// The node that sends the snapshot. It is the leader, unless the receiver has asked a peer.
     pub leader: NodeId,
     /// The sender's term.
     pub term: Term,

@@ -5,7 +5,7 @@
 
 use raft_core::{FetchFailure, HaltReason, Input, LogIndex, LogPosition, Rejected, Role, Term};
 
-use crate::rig::*;
+use crate::{rig::*, snapshots::receiving::image};
 
 /// Returns a group in which the leader n1 must read entries from its store to catch up n2. The test
 /// completes these reads manually.
@@ -214,13 +214,30 @@ fn a_leader_discards_only_an_entry_that_it_has_and_then_steps_down() {
         |term, index| Input::DiscardEntries(LogPosition::new(Term(term), LogIndex(index)));
     let mut rig = fetching();
     assert_eq!(rig.step(1, discard(1, 4)), Err(Rejected::Stale), "entry 4 has another term");
-    assert_eq!(rig.step(1, Input::EntriesLost(LogIndex(4))), Err(Rejected::Stale));
 
     rig.step(1, discard(2, 4)).unwrap();
     assert_eq!((rig.node(1).role(), rig.node(1).last().index), (Role::Follower, LogIndex(3)));
 
     // A follower may have acknowledged the entry to the leader of its term.
     assert_eq!(rig.step(1, discard(1, 3)), Err(Rejected::Stale));
+}
+
+#[test]
+fn a_leader_replaces_committed_entries_by_the_snapshot_of_a_follower_only_if_they_are_lost() {
+    let mut rig = fetching();
+    rig.forge(3, 1, 3, matched(6, 1)).unwrap();
+    assert_eq!((rig.commit(1), rig.node(1).applied().0), (6, 0), "the reads have not completed");
+
+    rig.stage(1, image(2, 4), 3, 3).unwrap();
+    assert_eq!((rig.node(1).role(), rig.at(1).installs.len()), (Role::Leader, 0));
+
+    rig.step(1, Input::EntriesLost(LogIndex(2))).unwrap();
+    assert_eq!(rig.node(1).snapshot_above(), LogIndex(0));
+    rig.stage(1, image(2, 4), 3, 3).unwrap();
+
+    assert_eq!((rig.node(1).role(), rig.at(1).installs.len()), (Role::Follower, 1));
+    assert_eq!((rig.node(1).leader_hint(), rig.node(1).last().index), (None, LogIndex(6)));
+    assert_eq!(rig.node(1).snapshot_above(), LogIndex(6));
 }
 
 #[test]

@@ -170,8 +170,8 @@ fn only_entries_after_an_installed_snapshot_are_applied() {
 /// Tests a rule from §5.1 of the Raft thesis.
 #[test]
 fn a_snapshot_is_accepted_by_its_term_in_every_role() {
-    // A snapshot from an older term is rejected with the node's term, and a leader rejects one from
-    // its own term. Any other is accepted. The node must keep working afterwards.
+    // A snapshot from an older term is rejected with the node's term. Any other is accepted, and does not
+    // show who leads. The node must keep working afterwards.
     for role in [Role::Follower, Role::PreCandidate, Role::Candidate, Role::Leader] {
         for term in [3, 4, 5, 9] {
             let mut options = basic_options();
@@ -199,15 +199,13 @@ fn a_snapshot_is_accepted_by_its_term_in_every_role() {
                 assert_eq!(rig.at(3).discards.len(), 1, "{case}");
                 assert!(sent.iter().any(|e| e.message == stale_term() && e.term.0 == 5), "{case}");
                 assert_eq!(rig.node(3).role(), role, "{case}");
-            } else if term == 5 && role == Role::Leader {
-                assert_eq!(result, Err(Rejected::Malformed), "two leaders in one term");
             } else {
                 assert_eq!(installed, 1, "{case}");
                 assert_eq!(rig.commit(3), 6, "{case}");
                 assert_eq!(rig.node(3).role(), Role::Follower, "{case}");
                 assert_eq!(rig.node(3).term(), Term(term), "{case}");
-                assert_eq!(rig.node(3).leader_hint(), Some(NodeId(1)), "{case}");
-                assert_eq!(rig.node(3).vote().is_some(), term == 5 && role == Role::Candidate);
+                assert_eq!(rig.node(3).leader_hint(), None, "{case}");
+                assert_eq!(rig.node(3).vote().is_some(), term == 5 && has_campaigned);
             }
 
             rig.forge(1, 3, 10, append((1, 1), &[2], 2, 1)).unwrap();
@@ -221,7 +219,7 @@ fn a_snapshot_is_accepted_by_its_term_in_every_role() {
 fn an_invalid_snapshot_is_rejected_and_changes_nothing() {
     let mut rig = follower(&[1, 1, 2], 2);
     type Change = fn(&mut ReceivedSnapshot);
-    let cases: [(Change, Rejected); 12] = [
+    let cases: [(Change, Rejected); 11] = [
         (|r| r.origin.cluster = ClusterId(8), Rejected::WrongCluster),
         (|r| r.origin.group = GroupId(8), Rejected::WrongGroup),
         (|r| r.origin.epoch.number = 8, Rejected::WrongEpoch),
@@ -233,7 +231,6 @@ fn an_invalid_snapshot_is_rejected_and_changes_nothing() {
         (|r| r.meta.settings.heartbeat_ns = 0, Rejected::Malformed),
         (|r| r.meta.machine_id = 9, Rejected::WrongMachine),
         (|r| r.from = NodeId(3), Rejected::Malformed),
-        (|r| r.from = NodeId(2), Rejected::Malformed),
     ];
 
     for (at, (change, why)) in cases.into_iter().enumerate() {

@@ -390,7 +390,7 @@ marks! {
     EntriesRepaired => "entries-repaired",
     /// Different entries were corrupted on a majority of the voters at the same time.
     MajorityCorrupt => "majority-corrupt",
-    /// A follower asked for a snapshot, because its leader had compacted the entries that were corrupt.
+    /// A replica asked a peer for its snapshot, because no peer had a copy of its corrupt entries.
     EntriesFromSnapshot => "entries-from-snapshot",
     /// A replica dropped a corrupt entry that a quorum lacked.
     EntriesDiscarded => "entries-discarded",

@@ -171,9 +171,8 @@ impl<'a, A: Application> World<'a, A> {
         phrase: String,
         word: u64,
     ) -> bool {
-        // A careful operator changes nothing else while a disk is being replaced, or while a server reports
-        // corrupt entries. That server could otherwise become the only voter.
-        if self.servers.iter().any(|server| server.is_lost || server.awaits_entries)
+        // A careful operator changes nothing else while a disk is being replaced.
+        if self.servers.iter().any(|server| server.is_lost)
             || !self.fill_in_incarnation(&mut change.action)
             || !self.groups.prepare_for(&change.action)
         {

@@ -215,6 +215,11 @@ pub(super) trait Group: Any + Send {
     /// Arranges for a new snapshot if the corrupt `file` holds the newest one.
     fn replace_corrupt_snapshot(&mut self, now: Instant, file: SnapshotFile);
 
+    /// Sends the newest snapshot to a member that has corrupt entries.
+    fn send_snapshot(&mut self, now: Instant, to: NodeId);
+
+    fn is_receiving_snapshot(&self) -> bool;
+
     /// Gives up the state machine for a new replica. The group must have ended, and must have no
     /// work in flight.
     fn release(&mut self) -> Option<Restart>;

@@ -252,6 +252,14 @@ impl HostedReplica {
         }
     }
 
+    pub(super) fn send_snapshot(&mut self, now: Instant, to: NodeId) {
+        self.group.send_snapshot(self.clock(now), to);
+    }
+
+    pub(super) fn is_receiving_snapshot(&self) -> bool {
+        self.group.is_receiving_snapshot()
+    }
+
     /// Arranges for a new snapshot if the corrupt `file` holds the newest one.
     pub(super) fn replace_snapshot(
         &mut self,

@@ -16,11 +16,21 @@ pub(in crate::engine) struct EntriesFrame {
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::engine) enum EntriesMessage {
     /// Asks for the entries up to `last`, with payloads of at most `bytes_max` unless there is only one.
-    Request { last: LogIndex, bytes_max: u64 },
+    Request {
+        last: LogIndex,
+        bytes_max: u64,
+    },
+    Response(EntriesResponse),
+    /// Asks for the snapshot that covers the entries.
+    SnapshotRequest,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::engine) enum EntriesResponse {
     /// Supplies encoded entries. Unless they are intact, only their positions are certain.
     Copy { entries: Bytes, is_intact: bool },
-    /// The sender's snapshot covers the entries up to this index, and its log has no copy of the first.
-    Covered(LogIndex),
+    /// The sender's snapshot covers the first entry. A copy may follow.
+    Covered,
     /// The sender's disk has a vote and lacks the entry, and accepts no entries from a term below `term`.
     Lacking { incarnation: Incarnation, term: Term },
 }

@@ -10,7 +10,7 @@ use raft_core::{Entries, Entry, GroupId, LogIndex, wire::decode_entries};
 use super::{
     Log,
     index::{Gap, Location},
-    record::{Header, Trust},
+    record::{Change, Header, Trust},
 };
 use crate::store::{Store, StoreError, entries::EntryCollector};
 
@@ -184,8 +184,47 @@ impl Log {
                     .add_entries(group, &part(&replacement, other.first, other.last, u64::MAX));
             }
         }
+        self.append_if_room()
+    }
+
+    /// Stores the entries from `first` again if their record starts earlier, because the entries of a
+    /// record share its checksum.
+    pub(in crate::store) fn start_record_at(
+        &mut self,
+        group: GroupId,
+        first: LogIndex,
+    ) -> Result<(), StoreError> {
+        let spans = self.index.groups.get(&group).map(|group| group.spans.range(first..));
+        let Some((_, &span)) = spans.and_then(|mut spans| spans.next()) else { return Ok(()) };
+        if span.first > first {
+            return Ok(());
+        }
+
+        let mut rest = Entries::EMPTY;
+        let visited = self.visit(span.location, |_, record, data| {
+            let is_split =
+                matches!(record.change, Change::Entries(from, to) if from < first && first <= to);
+            if is_split && record.group == group && record.trust == Trust::Everything {
+                rest = part(&decode_entries(data).ok()?, first, span.last, u64::MAX);
+            }
+            Some(())
+        });
+        match visited {
+            // The scrub reports the damage.
+            Err(StoreError::Corrupt { .. }) => return Ok(()),
+            visited => visited?,
+        }
+
+        if rest.is_empty() {
+            return Ok(());
+        }
+        self.save.add_entries(group, &rest);
+        self.append_if_room()
+    }
+
+    /// Appends copies of stored entries. They can wait while the disk is full, because the caller repeats them.
+    fn append_if_room(&mut self) -> Result<(), StoreError> {
         if self.reserve(self.save.bytes.len() as u64)?.is_err() {
-            // The repair is repeated, and succeeds once the disk has room.
             self.save.clear();
         }
         self.append()
@@ -238,9 +277,17 @@ mod tests {
 
     /// Opens a store with one record of [`entries`], after `damage` has changed its segment.
     fn open_after(damage: impl FnOnce(&mut [u8])) -> Result<Box<dyn Store>, StoreError> {
+        open_with_record_at(ALL.0, damage)
+    }
+
+    fn open_with_record_at(
+        first: LogIndex,
+        damage: impl FnOnce(&mut [u8]),
+    ) -> Result<Box<dyn Store>, StoreError> {
         let dir = Dir(Arc::new(MemoryFs::new()));
         let mut store = Files.open(&Opening::new(dir.0.clone(), 7, true))?;
         store.save(&[Update { entries: entries(), ..Update::new(GROUP) }])?;
+        store.as_files().unwrap().start_record_at(GROUP, first)?;
         store.close()?;
 
         let file = dir.open("journal-1-1")?;
@@ -251,11 +298,12 @@ mod tests {
     }
 
     fn with_corrupt_payload(byte: u8) -> Box<dyn Store> {
-        let flip = |bytes: &mut [u8]| {
-            let at = bytes.windows(16).position(|payload| payload == [byte; 16]).unwrap();
-            bytes[at] ^= 1;
-        };
-        open_after(flip).unwrap()
+        open_after(|bytes| flip_payload(bytes, byte)).unwrap()
+    }
+
+    fn flip_payload(bytes: &mut [u8], byte: u8) {
+        let at = bytes.windows(16).position(|payload| payload == [byte; 16]).unwrap();
+        bytes[at] ^= 1;
     }
 
     fn copy_of(store: &mut dyn Store) -> Result<EntryCopy, StoreError> {
@@ -273,6 +321,17 @@ mod tests {
             assert_eq!(store.read(GROUP, ALL.0, ALL.1, u64::MAX).ok(), expected);
         }
         assert_eq!(store.as_files().unwrap().corrupt_entries(), []);
+    }
+
+    #[test]
+    fn entries_that_start_a_new_record_survive_damage_to_earlier_ones() {
+        let first = LogIndex(3);
+        let mut store = open_with_record_at(first, |bytes| flip_payload(bytes, b'b')).unwrap();
+
+        let rest = store.read(GROUP, first, ALL.1, u64::MAX).unwrap();
+        assert_eq!(rest, part(&entries(), first, ALL.1, u64::MAX));
+        let corrupt = store.as_files().unwrap().corrupt_entries();
+        assert_eq!(Vec::from_iter(corrupt.iter().map(|at| (at.first.0, at.last.0))), [(1, 2)]);
     }
 
     #[test]

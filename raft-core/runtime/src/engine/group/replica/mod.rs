@@ -567,6 +567,14 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         self.server.replace_corrupt_snapshot(now, file);
     }
 
+    fn send_snapshot(&mut self, now: Instant, to: NodeId) {
+        self.server.send_snapshot(now, to);
+    }
+
+    fn is_receiving_snapshot(&self) -> bool {
+        self.server.is_receiving_snapshot()
+    }
+
     fn release(&mut self) -> Option<Restart> {
         let (machine, loopback) = self.take_machine()?;
         let apply_inline = self.apply_inline;

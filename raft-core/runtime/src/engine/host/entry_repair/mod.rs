@@ -8,11 +8,11 @@
 //! | The replica's snapshot covers them. | The log is compacted. |
 //! | A peer has the same positions. | Its copy replaces them. |
 //! | They have been applied. | A new snapshot covers them. |
-//! | The leader has them only in its snapshot. | The replica installs that snapshot. |
+//! | The peers have them only in snapshots. | The replica installs one of those. |
 //! | The leader lacks them. | The leader overwrites them, as in any conflict. |
 //! | A quorum lacks them, and this replica leads or campaigns. | They are truncated. |
 //!
-//! A leader that still needs its entries after that gives up its leadership.
+//! A leader that waits for entries gives up its leadership, because its state machine stalls.
 
 mod supplier;
 
@@ -34,7 +34,7 @@ use crate::{
     engine::{
         Defence, Level,
         network::{
-            entries::{EntriesFrame, EntriesMessage},
+            entries::{EntriesFrame, EntriesMessage, EntriesResponse},
             frame::Control,
         },
     },
@@ -97,6 +97,9 @@ struct Search {
     resignations: u32,
     /// The members that lack `wanted`, each with its durable term.
     lacking: BTreeMap<NodeId, Term>,
+    /// The members that have reported a snapshot which covers `wanted`, since one was last asked for it.
+    covering: BTreeSet<NodeId>,
+    asked_for_snapshot: Option<NodeId>,
 }
 
 impl Search {
@@ -112,7 +115,47 @@ impl Search {
             has_offered_leadership: false,
             resignations: 0,
             lacking: BTreeMap::new(),
+            covering: BTreeSet::new(),
+            asked_for_snapshot: None,
         }
+    }
+
+    /// Asks for a snapshot in place of the entry `wanted`, and lets another voter lead.
+    fn do_without_copy(
+        &mut self,
+        wanted: LogPosition,
+        replica: &mut HostedReplica,
+        services: &mut Services<'_>,
+    ) {
+        let now = services.now;
+        let supplier = self.next_snapshot_supplier();
+        if let Some(supplier) = supplier
+            && replica.step(now, Input::EntriesLost(wanted.index))
+            && !replica.is_receiving_snapshot()
+        {
+            let (origin, message) = (replica.node().origin(), EntriesMessage::SnapshotRequest);
+            send(supplier, EntriesFrame { origin, first: wanted, message }, services);
+            services.outbox.note(Defence::EntriesFromSnapshot);
+        }
+
+        if replica.node().role() != Role::Leader {
+            return;
+        }
+        if !mem::replace(&mut self.has_offered_leadership, true) {
+            replica.hand_over_to_further(now, services.peers);
+        } else if supplier.is_none() {
+            // No successor could catch up, but the others may elect one without this log.
+            replica.step(now, Input::StepDown);
+            self.resignations += 1;
+        }
+    }
+
+    /// Returns the member to ask for its snapshot. They take turns, because a snapshot may be corrupt too.
+    fn next_snapshot_supplier(&mut self) -> Option<NodeId> {
+        let covering = mem::take(&mut self.covering);
+        let next = covering.iter().find(|member| Some(**member) > self.asked_for_snapshot);
+        self.asked_for_snapshot = Some(*next.or(covering.first())?);
+        self.asked_for_snapshot
     }
 
     /// Returns whether `node` may truncate the wanted entry, because no leader can have committed it.
@@ -234,6 +277,7 @@ impl EntryRepair {
         let is_new = search.wanted.replace(wanted) != Some(wanted);
         if is_new {
             search.lacking.clear();
+            search.covering.clear();
         }
         if is_new || node.role() == Role::Leader && search.term != node.term() {
             search.term = node.term();
@@ -253,21 +297,14 @@ impl EntryRepair {
 
         if now < search.overdue_at {
             return Ok(());
-        } else if last <= node.applied() {
-            search.overdue_at = now.plus(timeout_ns);
+        }
+        search.overdue_at = now.plus(timeout_ns);
+        if wanted.index <= node.applied() {
             replica.step(now, Input::TakeSnapshot);
         } else if peers.is_empty() || has_older_leader(node, services) {
             return Err(search.corrupt.to_error());
-        } else if node.role() == Role::Leader {
-            search.overdue_at = now.plus(timeout_ns);
-            if mem::replace(&mut search.has_offered_leadership, true) {
-                // No successor could catch up, but the others may elect one without this log.
-                replica.step(now, Input::StepDown);
-                search.resignations += 1;
-                search.overdue_at = now;
-            } else {
-                replica.hand_over_to_further(now, services.peers);
-            }
+        } else {
+            search.do_without_copy(wanted, replica, services);
         }
         Ok(())
     }
@@ -283,14 +320,31 @@ impl EntryRepair {
         if origin != replica.node().origin() {
             return;
         }
-        if let EntriesMessage::Request { last, bytes_max } = message {
-            let request = Request { from, origin, first, last, bytes_max };
-            self.supplier.on_request(request, replica, services);
-            return;
-        }
 
+        match message {
+            EntriesMessage::Request { last, bytes_max } => {
+                let request = Request { from, origin, first, last, bytes_max };
+                self.supplier.on_request(request, replica, services);
+            }
+            EntriesMessage::SnapshotRequest => replica.send_snapshot(services.now, from),
+            EntriesMessage::Response(response) => {
+                self.on_response(from, first, response, replica, services);
+            }
+        }
+    }
+
+    /// Handles the `response` of the peer `from` to a request for the entries that start at `first`.
+    fn on_response(
+        &mut self,
+        from: NodeId,
+        first: LogPosition,
+        response: EntriesResponse,
+        replica: &mut HostedReplica,
+        services: &mut Services<'_>,
+    ) {
         let now = services.now;
         let node = replica.node();
+        let origin = node.origin();
         let search = self.searches.range_mut((origin.group, first.index)..).next();
         let Some((_, search)) = search.filter(|((group, _), _)| *group == origin.group) else {
             return;
@@ -301,8 +355,8 @@ impl EntryRepair {
             return;
         }
 
-        match message {
-            EntriesMessage::Copy { entries, is_intact } => {
+        match response {
+            EntriesResponse::Copy { entries, is_intact } => {
                 let entries = decode_entries(entries).unwrap_or_default();
                 let entries = matching_prefix(&entries, node, search.corrupt.last);
                 let job = if is_intact { Job::Replace } else { Job::Reconstruct };
@@ -318,15 +372,10 @@ impl EntryRepair {
             }
             // The other responses count only for the first entry.
             _ if search.wanted != Some(first) => {}
-            EntriesMessage::Covered(index) => {
-                let is_needed = node.leader_hint() == Some(from) && search.overdue_at <= now;
-                if is_needed
-                    && replica.step(now, Input::EntriesLost(index.min(search.corrupt.last)))
-                {
-                    services.outbox.note(Defence::EntriesFromSnapshot);
-                }
+            EntriesResponse::Covered => {
+                search.covering.insert(from);
             }
-            EntriesMessage::Lacking { incarnation, term } => {
+            EntriesResponse::Lacking { incarnation, term } => {
                 // Another disk of the voter may have had the entry.
                 let listed = node.configuration_in_force_ref().incarnation(from);
                 if listed == incarnation || listed == Incarnation(0) {
@@ -344,7 +393,6 @@ impl EntryRepair {
                     services.outbox.log(Level::Info, line);
                 }
             }
-            EntriesMessage::Request { .. } => {}
         }
     }
 

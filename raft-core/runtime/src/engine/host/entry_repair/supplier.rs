@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 
 use raft_core::{Entries, LogIndex, LogPosition, NodeId, Origin, wire::encode_entries};
 
-use super::{Done, Outcome, covered_index, has_entry, send};
+use super::{Done, Outcome, has_entry, send};
 use crate::{
     engine::{
         host::{disk::DiskDone, replica::HostedReplica, services::Services},
-        network::entries::{EntriesFrame, EntriesMessage},
+        network::entries::{EntriesFrame, EntriesMessage, EntriesResponse},
     },
     store::{Storage, StoreError},
 };
@@ -26,37 +26,31 @@ pub(super) struct Request {
 }
 
 impl Request {
-    const fn response(self, message: EntriesMessage) -> EntriesFrame {
+    const fn response(self, response: EntriesResponse) -> EntriesFrame {
+        let message = EntriesMessage::Response(response);
         EntriesFrame { origin: self.origin, first: self.first, message }
     }
 
-    /// Returns the response from the log, whose entries are `covered` by a snapshot up to that index.
-    fn read(
-        self,
-        covered: LogIndex,
-        storage: &mut Storage,
-    ) -> Result<Option<EntriesFrame>, StoreError> {
+    /// Returns a copy of the entries from the log.
+    fn read(self, storage: &mut Storage) -> Result<Option<EntriesFrame>, StoreError> {
         let Self { origin, first, last, bytes_max, .. } = self;
         let copy = storage.read_copy(origin.group, first.index, last, bytes_max)?;
-
-        let message = match copy.filter(|copy| starts_with_data(&copy.entries, first)) {
-            Some(copy) => {
-                let mut entries = Vec::new();
-                encode_entries(&copy.entries, &mut entries);
-                EntriesMessage::Copy { entries: entries.into(), is_intact: copy.is_intact }
-            }
-            None if first.index <= covered => EntriesMessage::Covered(covered),
-            None => return Ok(None),
+        let Some(copy) = copy.filter(|copy| starts_with_data(&copy.entries, first)) else {
+            return Ok(None);
         };
-        Ok(Some(self.response(message)))
+
+        let mut entries = Vec::new();
+        encode_entries(&copy.entries, &mut entries);
+        let copy = EntriesResponse::Copy { entries: entries.into(), is_intact: copy.is_intact };
+        Ok(Some(self.response(copy)))
     }
 }
 
 /// Reads for one request at a time, so that a slow disk delays no save by more than one read.
 #[derive(Default)]
 pub(super) struct Supplier {
-    /// The requests, each with the index of its replica's snapshot. The first is being read.
-    waiting: VecDeque<(Request, LogIndex)>,
+    /// The first request is being read.
+    waiting: VecDeque<Request>,
 }
 
 impl Supplier {
@@ -67,14 +61,18 @@ impl Supplier {
         services: &mut Services<'_>,
     ) {
         let node = replica.node();
-        let covered = covered_index(node);
+        let snapshot = node.snapshot().filter(|snapshot| snapshot.has_data_for(request.from));
+        if snapshot.is_some_and(|snapshot| request.first.index <= snapshot.index()) {
+            send(request.from, request.response(EntriesResponse::Covered), services);
+        }
 
         if request.first.index <= node.log_base().index {
-            send(request.from, request.response(EntriesMessage::Covered(covered)), services);
-        } else if has_entry(node, request.first) {
-            self.enqueue(request, covered, services);
+            return;
+        }
+        if has_entry(node, request.first) {
+            self.enqueue(request, services);
         } else if node.can_vote() && !replica.is_blank() {
-            let lacking = EntriesMessage::Lacking {
+            let lacking = EntriesResponse::Lacking {
                 incarnation: replica.incarnation(),
                 term: node.durable_term(),
             };
@@ -82,23 +80,21 @@ impl Supplier {
         }
     }
 
-    fn enqueue(&mut self, request: Request, covered: LogIndex, services: &mut Services<'_>) {
-        if self.waiting.len() >= WAITING_MAX
-            || self.waiting.iter().any(|(other, _)| *other == request)
-        {
+    fn enqueue(&mut self, request: Request, services: &mut Services<'_>) {
+        if self.waiting.len() >= WAITING_MAX || self.waiting.contains(&request) {
             return;
         }
 
-        self.waiting.push_back((request, covered));
+        self.waiting.push_back(request);
         if self.waiting.len() == 1 {
             self.read_next(services);
         }
     }
 
     fn read_next(&self, services: &mut Services<'_>) {
-        let Some(&(request, covered)) = self.waiting.front() else { return };
+        let Some(&request) = self.waiting.front() else { return };
         services.outbox.run(services.disk.on_storage(move |storage| {
-            let response = request.read(covered, storage)?.map(|frame| (request.from, frame));
+            let response = request.read(storage)?.map(|frame| (request.from, frame));
             Ok(DiskDone::Entries(Done(Outcome::Read(response))))
         }));
     }
