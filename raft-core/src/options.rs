@@ -35,8 +35,10 @@ pub(crate) const PRIORITY_MAX: u8 = 10;
 pub(crate) enum Revision {
     First,
     /// `docs/reference/recordings.md` lists the differences.
-    #[default]
     Second,
+    /// A snapshot no longer shows who leads.
+    #[default]
+    Third,
 }
 
 /// The timeouts, limits and feature switches of one node.

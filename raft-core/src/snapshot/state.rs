@@ -128,7 +128,8 @@ pub(crate) struct Snapshots {
     /// The earliest time to retry after taking a snapshot failed.
     pub(crate) retry_at: Lazy<Option<Instant>>,
     /// The last corrupt entry that a peer's snapshot is to replace. It has no effect once the state machine
-    /// has passed it.
+    /// has passed it. The driver repeats its report, so a recording's checkpoint can omit it.
+    #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) lost: LogIndex,
     /// The snapshot that the next write must publish.
     pub(crate) pending: Option<Box<PublishSnapshot>>,
@@ -268,7 +269,6 @@ impl Snapshots {
         word(self.taking.as_ref().map_or(u64::MAX, |taking| taking.index().0));
         word(u64::from(self.wanted) | (u64::from(self.founding) << 1));
         word(self.retry_at.map_or(u64::MAX, |at| at.since(now)));
-        word(self.lost.0);
         word(self.incoming().map_or(u64::MAX, |at| at.0));
         word(self.publishing.len() as u64);
         word(self.installing.map_or(u64::MAX, |at| at.0));
