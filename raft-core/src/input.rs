@@ -178,7 +178,8 @@ pub enum Input {
     /// Reports that the entries up to this index cannot be read, because some are corrupt on disk.
     ///
     /// If the node's snapshot covers them, the node compacts its log. If the state machine still needs
-    /// them, the node accepts a snapshot in their place, which the driver fetches from any peer. In any
+    /// them, the node accepts a snapshot in their place, which the driver fetches from any peer. Until
+    /// then, a leader removes no member without `force`, because that member may have the last copy. In any
     /// other state the input is rejected as stale.
     EntriesLost(LogIndex),
     /// Makes a leader or a candidate step down, and truncates its log from this uncommitted entry,

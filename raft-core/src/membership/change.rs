@@ -223,6 +223,9 @@ pub enum ChangeError {
     CommitStalled,
     /// The node has halted and must be restarted from disk.
     Halted,
+    /// The leader waits for a copy of committed entries that are corrupt on its disk, and the change would
+    /// take the data of a member that may have the last one. [`ConfigChange::force`] overrides this check.
+    MayLoseLastCopy,
 }
 
 impl fmt::Display for ChangeError {
@@ -268,6 +271,10 @@ impl fmt::Display for ChangeError {
                  until it replies"
             ),
             Self::NotReady(readiness) => write!(f, "the node is not ready to vote: {readiness}"),
+            Self::MayLoseLastCopy => f.write_str(
+                "the leader has corrupt entries, and this member may have the last copy; start the \
+                 members that are down, and retry once the leader is ready",
+            ),
             Self::CannotRemoveLeader => f.write_str(
                 "the leader cannot remove, demote or make a witness of itself; transfer \
                  leadership first",

@@ -189,7 +189,7 @@ fn an_only_member_starts_if_a_snapshot_covers_the_corrupt_entry() {
 }
 
 #[test]
-fn an_only_voter_installs_the_snapshot_of_a_learner() {
+fn an_only_voter_keeps_its_learners_and_installs_the_snapshot_of_one() {
     let mut cluster = Cluster::<List>::new(Kind::Files);
     cluster.start(&[2, 3]);
     cluster.snapshot_entries = 10_000;
@@ -204,12 +204,20 @@ fn an_only_voter_installs_the_snapshot_of_a_learner() {
     cluster.write(60);
     cluster.wait_until_healed();
 
-    cluster.stop(&[1]);
+    cluster.stop(&[2, 3, 1]);
     corrupt_write(&cluster, 1, 3);
     cluster.start(&[1]);
+
+    wait_until("n1 led", || cluster.status(1).is_some_and(|status| status.role == Role::Leader));
+    let error = cluster.server(1).admin().remove(2).wait().unwrap_err().to_string();
+    assert!(error.contains("may have the last copy"), "{error}");
+
+    cluster.snapshot_entries = 16;
+    cluster.start(&[2, 3]);
     cluster.write(1);
     cluster.wait_until_healed();
     assert_nothing_was_rebuilt(&cluster);
+    assert_eq!(cluster.server(1).admin().members().wait().unwrap().len(), 3);
 }
 
 #[test]

@@ -159,6 +159,7 @@ impl Node {
                 self.check_uncommitted_stubs(current, after)?;
                 self.check_quorum_after(current, after)?;
                 self.check_snapshot_supply(current, after)?;
+                self.check_lost_entries(current, after)?;
             }
         }
 

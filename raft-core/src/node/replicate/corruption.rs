@@ -6,6 +6,7 @@
 
 use crate::{
     error::Rejected,
+    membership::{change::ChangeError, configuration::Configuration},
     node::Node,
     output::Output,
     types::{LogIndex, LogPosition, Role},
@@ -38,6 +39,23 @@ impl Node {
     pub(crate) fn lost_entries_above(&self) -> Option<LogIndex> {
         let available = self.snapshots.newest_index().max(self.machine.emitted);
         (self.snapshots.lost > available).then_some(available)
+    }
+
+    /// Rejects a change that takes a member's data away while this leader waits for committed entries,
+    /// because that member may have the last copy.
+    pub(crate) fn check_lost_entries(
+        &self,
+        before: &Configuration,
+        after: &Configuration,
+    ) -> Result<(), ChangeError> {
+        let is_waiting = self.snapshots.lost <= self.commit && self.lost_entries_above().is_some();
+        let loses_data =
+            |member| before.seat(member).holds_data() && !after.seat(member).holds_data();
+
+        if is_waiting && before.members().into_iter().any(loses_data) {
+            return Err(ChangeError::MayLoseLastCopy);
+        }
+        Ok(())
     }
 
     /// A leader or candidate has acknowledged nothing in its term, and the members of the quorum accept

@@ -3,9 +3,11 @@
 //!
 //! The store may be busy, broken or slow, return wrong entries, or never receive the request.
 
-use raft_core::{FetchFailure, HaltReason, Input, LogIndex, LogPosition, Rejected, Role, Term};
+use raft_core::{
+    ChangeError, FetchFailure, HaltReason, Input, LogIndex, LogPosition, Rejected, Role, Term,
+};
 
-use crate::{rig::*, snapshots::receiving::image};
+use crate::{membership::changes::remove, rig::*, snapshots::receiving::image};
 
 /// Returns a group in which the leader n1 must read entries from its store to catch up n2. The test
 /// completes these reads manually.
@@ -233,6 +235,7 @@ fn a_leader_replaces_committed_entries_by_the_snapshot_of_a_follower_only_if_the
 
     rig.step(1, Input::EntriesLost(LogIndex(2))).unwrap();
     assert_eq!(rig.node(1).snapshot_above(), LogIndex(0));
+    assert_eq!(rig.change(1, remove(2)), Err(ChangeError::MayLoseLastCopy));
     rig.stage(1, image(2, 4), 3, 3).unwrap();
 
     assert_eq!((rig.node(1).role(), rig.at(1).installs.len()), (Role::Follower, 1));

@@ -12,7 +12,8 @@
 //! | The leader lacks them. | The leader overwrites them, as in any conflict. |
 //! | A quorum lacks them, and this replica leads or campaigns. | They are truncated. |
 //!
-//! A leader that waits for entries gives up its leadership, because its state machine stalls.
+//! The state machine of a leader stalls while it waits for entries, so a voter that is further takes over.
+//! If no peer has a snapshot either, the leader steps down.
 
 mod supplier;
 
@@ -90,10 +91,10 @@ struct Search {
     overdue_at: Instant,
     /// The node's term when `overdue_at` was set. Each leader gets the same time.
     term: Term,
-    /// Whether the replica has tried to transfer its leadership of that term.
-    has_offered_leadership: bool,
-    /// How often the replica has stepped down. Each time doubles its wait, so that even a slow successor
-    /// catches up in the end.
+    /// How often the replica has tried to transfer its leadership of that term.
+    handovers: u64,
+    /// How often the replica has stepped down. Each time doubles the handovers that it tries first, so that
+    /// even a slow successor catches up in the end.
     resignations: u32,
     /// The members that lack `wanted`, each with its durable term.
     lacking: BTreeMap<NodeId, Term>,
@@ -112,7 +113,7 @@ impl Search {
             round_at,
             overdue_at,
             term: Term::ZERO,
-            has_offered_leadership: false,
+            handovers: 0,
             resignations: 0,
             lacking: BTreeMap::new(),
             covering: BTreeSet::new(),
@@ -130,7 +131,6 @@ impl Search {
         let now = services.now;
         let supplier = self.next_snapshot_supplier();
         if let Some(supplier) = supplier
-            && replica.step(now, Input::EntriesLost(wanted.index))
             && !replica.is_receiving_snapshot()
         {
             let (origin, message) = (replica.node().origin(), EntriesMessage::SnapshotRequest);
@@ -141,9 +141,10 @@ impl Search {
         if replica.node().role() != Role::Leader {
             return;
         }
-        if !mem::replace(&mut self.has_offered_leadership, true) {
+        if supplier.is_some() || self.handovers < 1 << self.resignations.min(DOUBLINGS_MAX) {
+            self.handovers += 1;
             replica.hand_over_to_further(now, services.peers);
-        } else if supplier.is_none() {
+        } else {
             // No successor could catch up, but the others may elect one without this log.
             replica.step(now, Input::StepDown);
             self.resignations += 1;
@@ -252,9 +253,7 @@ impl EntryRepair {
         let Some(search) = self.searches.get_mut(&id) else { return Ok(()) };
         let CorruptEntries { first, last, .. } = search.corrupt;
         let options = replica.node().options();
-        let timeout_ns = options
-            .election_max_ns
-            .saturating_mul(COPY_TIMEOUTS << search.resignations.min(DOUBLINGS_MAX));
+        let timeout_ns = options.election_max_ns.saturating_mul(COPY_TIMEOUTS);
         search.round_at = now.plus(options.heartbeat_ns);
 
         let covered = covered_index(replica.node());
@@ -282,7 +281,7 @@ impl EntryRepair {
         if is_new || node.role() == Role::Leader && search.term != node.term() {
             search.term = node.term();
             search.overdue_at = now.plus(timeout_ns);
-            search.has_offered_leadership = false;
+            search.handovers = 0;
         }
 
         let bytes_max = u64::from(services.network.limits().frame_bytes_max / 2);
@@ -295,13 +294,18 @@ impl EntryRepair {
             send(*peer, EntriesFrame { origin: node.origin(), first, message }, services);
         }
 
+        let is_applied = wanted.index <= node.applied();
+        if !is_applied {
+            replica.step(now, Input::EntriesLost(wanted.index));
+        }
         if now < search.overdue_at {
             return Ok(());
         }
+
         search.overdue_at = now.plus(timeout_ns);
-        if wanted.index <= node.applied() {
+        if is_applied {
             replica.step(now, Input::TakeSnapshot);
-        } else if peers.is_empty() || has_older_leader(node, services) {
+        } else if peers.is_empty() || has_older_leader(replica.node(), services) {
             return Err(search.corrupt.to_error());
         } else {
             search.do_without_copy(wanted, replica, services);
