@@ -74,6 +74,11 @@ pub(crate) struct Changes {
     pub(crate) witness_from: Option<LogIndex>,
     /// The highest index whose payload this disk may lack, or 0 if it lacks none.
     pub(crate) stubs: LogIndex,
+    /// The corrupt entry that a peer's snapshot is to replace, or 0. Unlike `stubs`, it affects neither
+    /// votes nor acknowledgements, and has no effect once the state machine has passed it. The driver repeats
+    /// its report, so a recording's checkpoint can omit it.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(crate) lost: LogIndex,
     /// Whether the state machine may lack data, because this node was a witness, received a snapshot
     /// without data, or booted with its state machine behind the snapshot. Cleared when the next
     /// snapshot install is reported.
@@ -97,6 +102,7 @@ impl Empty for Changes {
         needs_data: false,
         witness_from: None,
         stubs: LogIndex::ZERO,
+        lost: LogIndex::ZERO,
         needs_install: false,
         data_gate: None,
         unannounced: false,

@@ -253,6 +253,7 @@ digest_fields!(Changes {
     needs_data,
     witness_from,
     stubs,
+    lost,
     needs_install,
     data_gate,
     unannounced

@@ -127,10 +127,6 @@ pub(crate) struct Snapshots {
     pub(crate) wanted: bool,
     /// The earliest time to retry after taking a snapshot failed.
     pub(crate) retry_at: Lazy<Option<Instant>>,
-    /// The last corrupt entry that a peer's snapshot is to replace. It has no effect once the state machine
-    /// has passed it. The driver repeats its report, so a recording's checkpoint can omit it.
-    #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) lost: LogIndex,
     /// The snapshot that the next write must publish.
     pub(crate) pending: Option<Box<PublishSnapshot>>,
     /// The snapshots that pending writes publish, oldest first.
@@ -177,7 +173,6 @@ impl Snapshots {
             taking: None,
             wanted: false,
             retry_at: Lazy::default(),
-            lost: LogIndex::ZERO,
             pending: None,
             publishing: Lazy::default(),
             installing: Lazy::default(),
@@ -314,6 +309,6 @@ pub(crate) struct SnapshotThreshold {
 
 // `not_due` and `supply_due` are skipped, because they only avoid checks that would find nothing.
 digest_fields!(Snapshots {
-    newest: whole, minted, handed_out: whole, sizes: whole, taking: whole, wanted, retry_at, lost,
+    newest: whole, minted, handed_out: whole, sizes: whole, taking: whole, wanted, retry_at,
     pending: whole, publishing: whole, installing, install_again, founding, unwanted: whole
 } skip { not_due, supply_due, other_groups });

@@ -31,14 +31,14 @@ impl Node {
             return Err(Rejected::Stale);
         }
 
-        self.snapshots.lost = upto;
+        self.changes.lost = upto;
         Ok(())
     }
 
     /// Returns the index that a snapshot must exceed, while the state machine waits for corrupt entries.
     pub(crate) fn lost_entries_above(&self) -> Option<LogIndex> {
         let available = self.snapshots.newest_index().max(self.machine.emitted);
-        (self.snapshots.lost > available).then_some(available)
+        (self.changes.lost > available).then_some(available)
     }
 
     /// Rejects a change that takes a member's data away while this leader waits for committed entries,
@@ -48,7 +48,7 @@ impl Node {
         before: &Configuration,
         after: &Configuration,
     ) -> Result<(), ChangeError> {
-        let is_waiting = self.snapshots.lost <= self.commit && self.lost_entries_above().is_some();
+        let is_waiting = self.changes.lost <= self.commit && self.lost_entries_above().is_some();
         let loses_data =
             |member| before.seat(member).holds_data() && !after.seat(member).holds_data();
 
