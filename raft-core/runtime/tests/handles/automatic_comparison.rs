@@ -105,14 +105,17 @@ struct Tickets {
 }
 
 impl Machine for Tickets {
-    type Command = ();
+    /// Whether to issue a ticket.
+    type Command = bool;
     type Reply = ();
     type Query = ();
     type Answer = ();
 
-    fn apply(&mut self, _: &Applying, (): ()) {
-        self.issued += 1;
-        self.latest = self.issued;
+    fn apply(&mut self, _: &Applying, is_issued: bool) {
+        if is_issued {
+            self.issued += 1;
+            self.latest = self.issued;
+        }
     }
 
     fn query(&self, (): ()) {}
@@ -324,17 +327,19 @@ fn a_replica_that_has_lost_a_field_in_a_restart_is_named_without_another_command
     let leader = cluster.server(1);
     leader.admin().transfer_to(1).wait().unwrap();
 
-    // Only the third server takes a snapshot.
+    // Only the third server takes a snapshot. No ticket follows it, because a replay that reaches other
+    // values would stop that server before any comparison.
+    leader.write(true).wait().unwrap();
     cluster.stop(3).unwrap();
     let peers: Vec<_> = (1..=3).map(|id| (id, cluster.address(id))).collect();
     cluster
         .run_with(3, |config| config.peers(peers).options(|options| options.snapshot_entries = 4));
     let snapshots = || server_metric(&cluster.server(3), "snapshots_total");
-    cluster.until(|| leader.write(()).wait().is_ok() && snapshots() > 2);
+    cluster.until(|| leader.write(false).wait().is_ok() && snapshots() > 2);
 
     // It misses a command, after which the others are compared.
     cluster.stop(3).unwrap();
-    leader.write(()).wait().unwrap();
+    leader.write(true).wait().unwrap();
     let applied = server_metric(&leader, "applied_index");
     cluster.until(|| compared_index(&leader) >= applied);
     assert_eq!(server_metric(&leader, "replicas_differ"), 0);
