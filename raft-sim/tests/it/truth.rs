@@ -329,7 +329,7 @@ fn wrong_step(trace: &Trace) -> Option<(usize, String)> {
 
 #[test]
 fn a_step_in_an_event_of_the_operator_belongs_to_the_node_that_took_it() {
-    let (mut trace, _) = traced(&raft_sim::systems()[0], "harsh", 134);
+    let (mut trace, _) = traced(&raft_sim::systems()[0], "harsh", 211);
     let applies = |line: &Line| line.n == 0 && has_note(line, |note| note.starts_with("apply "));
     let at = trace.lines.iter().position(applies).expect("the seed should have such an event");
     trace.lines.truncate(at + 200);
@@ -418,7 +418,7 @@ fn a_read_through_the_log_is_not_counted_as_a_configuration_change() {
     assert!(raft_json::to_string(&logged.trace).unwrap().contains("a read through the log"));
     assert_eq!(logged.stats.config_changes, plain.stats.config_changes);
 
-    let changing = swarm::schedule(swarm::plan("harsh", 134).unwrap(), 134, core.name);
+    let changing = swarm::schedule(swarm::plan("harsh", 211).unwrap(), 134, core.name);
     let changes = core.run(&changing, &RunOptions::default()).stats.config_changes;
     assert!(changes > plain.stats.config_changes);
 }
