@@ -141,7 +141,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         }
 
         // The node keeps trying a peer that is down, which must not cost an export each time.
-        let has_asked = send.id == SnapshotId::EXPORT;
+        let has_asked = send.id == SnapshotId::ASKED_BY_PEER;
         let is_responsive =
             has_asked || node.peers().any(|peer| peer.peer == send.to && !peer.silent);
         let suits = |meta: &SnapshotMeta| {

@@ -359,7 +359,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         let Some(meta) = node.snapshot().filter(|meta| meta.has_data_for(to)) else { return };
 
         let send = SendSnapshot {
-            id: SnapshotId::EXPORT,
+            id: SnapshotId::ASKED_BY_PEER,
             to,
             to_incarnation: self.disk_of(to),
             term: node.term(),

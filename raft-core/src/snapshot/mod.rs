@@ -30,9 +30,12 @@ pub struct SnapshotId {
 }
 
 impl SnapshotId {
-    /// The id of a snapshot that a server exports or sends without a request of its node.
+    /// The id of a snapshot that a server exports without a request of its node.
     #[cfg(feature = "rsm")]
     pub(crate) const EXPORT: Self = Self { tag: 0, number: 0 };
+    /// The id of a transfer that a peer has asked for. The node issues no id with the number 0.
+    #[cfg(feature = "rsm")]
+    pub(crate) const ASKED_BY_PEER: Self = Self { tag: 1, number: 0 };
 
     /// Returns the request's sequence number within this boot, starting at 1.
     #[must_use]

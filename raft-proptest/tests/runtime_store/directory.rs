@@ -193,7 +193,7 @@ fn a_directory_with_an_unexpected_file_is_rejected_with_the_reason() {
     };
 
     assert!(matches!(open_with("photo", ""), Err(StoreError::NotEmpty { .. })));
-    let newer = open_with("FORMAT", "raft-kv 4 File and other words\n");
+    let newer = open_with("FORMAT", "raft-kv 5 File and other words\n");
     assert!(matches!(newer, Err(StoreError::Newer { .. })));
     assert!(matches!(open_with("founding.new", ""), Err(StoreError::Backup { .. })));
 }

@@ -65,7 +65,7 @@ fn a_migration_of_the_file_store_preserves_the_log() {
         let disk = disk_with(&files);
         assert_eq!(&start(&disk).unwrap(), old.log());
         let files = contents(&disk);
-        assert!(files["FORMAT"].starts_with(b"raft-kv 3 File "), "older releases reject format 3");
+        assert!(files["FORMAT"].starts_with(b"raft-kv 4 File "), "older releases reject format 4");
         assert!(
             files.keys().all(|name| !name.starts_with("journal") || name.starts_with("journal-0-"))
         );

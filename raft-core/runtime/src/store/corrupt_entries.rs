@@ -1,8 +1,8 @@
 //! Running with entries that are corrupt in the store, until they are replaced or compacted.
 
-use raft_core::{Entries, GroupId, LogIndex, driver::Journal};
+use raft_core::{Entries, GroupId, LogIndex};
 
-use super::{CorruptEntries, EntryCopy, Storage, Store, StoreError, dir::PIECE_BYTES};
+use super::{CorruptEntries, Storage, Store, StoreError, dir::PIECE_BYTES};
 
 /// Returns the corrupt entries that `store` has found, in the order of their groups and indexes.
 pub(super) fn found_in(store: &mut dyn Store) -> Vec<CorruptEntries> {
@@ -19,18 +19,13 @@ pub(super) fn found_at(
     found_in(store).into_iter().filter(|corrupt| corrupt.group == group).find(has_index)
 }
 
-/// Like [`Store::read`], but also returns corrupt entries if their positions are intact.
-pub(super) fn read_copy(
+/// Returns the corrupt entries at which a read from `first` has failed, if their positions are intact.
+pub(super) fn read_corrupt(
     store: &mut dyn Store,
     group: GroupId,
     first: LogIndex,
-    last: LogIndex,
-    bytes_max: u64,
-) -> Result<EntryCopy, StoreError> {
-    if let Some(files) = store.as_files() {
-        return files.read_copy(group, first, last, bytes_max);
-    }
-    store.read(group, first, last, bytes_max).map(|entries| EntryCopy { entries, is_intact: true })
+) -> Option<Entries> {
+    store.as_files()?.read_corrupt(group, first).ok()?
 }
 
 /// Returns whether a read of `group` from `first` has failed at known corrupt entries. The log may start
@@ -61,39 +56,27 @@ impl Storage {
         self.read_from(group, first)
     }
 
-    /// Reads entries for a peer whose own are corrupt. Returns `None` if this store has no useful copy.
+    /// Reads entries for a peer whose own are corrupt. Returns `None` if the first is corrupt here too.
     pub(crate) fn read_copy(
         &mut self,
         group: GroupId,
         first: LogIndex,
         last: LogIndex,
         bytes_max: u64,
-    ) -> Result<Option<EntryCopy>, StoreError> {
+    ) -> Result<Option<Entries>, StoreError> {
         let store = self.store()?;
-        match read_copy(store, group, first, last, bytes_max.min(PIECE_BYTES)) {
+        match store.read(group, first, last, bytes_max.min(PIECE_BYTES)) {
             Ok(copy) => Ok(Some(copy)),
             Err(_) if explains_failure(store, group, first) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// Makes sure that damage to the entries which the snapshot in `state` covers spares the later ones.
-    pub(super) fn separate_covered_entries(
-        &mut self,
-        group: GroupId,
-        state: &[u8],
-    ) -> Result<(), StoreError> {
-        let first = Journal::covered_index(state).map_err(StoreError::other)?.next();
-        self.write(|store| {
-            store.as_files().map_or(Ok(()), |files| files.start_record_at(group, first))
-        })
-    }
-
-    /// Replaces corrupt entries with the help of a peer's `copy`, which must have the same terms.
+    /// Replaces corrupt entries with a peer's `copy`, which must have the same terms.
     pub(crate) fn repair_entries(
         &mut self,
         group: GroupId,
-        copy: EntryCopy,
+        copy: &Entries,
     ) -> Result<(), StoreError> {
         self.write(|store| store.as_files().map_or(Ok(()), |files| files.repair(group, copy)))
     }

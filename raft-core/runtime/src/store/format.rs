@@ -1,6 +1,10 @@
 //! The file `FORMAT`, which identifies a data directory, its format and its kind of store.
 
-use super::{StoreError, dir::Dir};
+use super::{
+    StoreError,
+    dir::{Dir, unless_busy},
+    files::EntryChecksums,
+};
 
 pub(super) const FORMAT_FILE: &str = "FORMAT";
 /// The next `FORMAT`. Its presence shows that a creation or migration has not finished, so the new
@@ -8,7 +12,9 @@ pub(super) const FORMAT_FILE: &str = "FORMAT";
 pub(super) const NEXT_FORMAT_FILE: &str = "FORMAT.new";
 /// The first word of every format, by which older releases recognise a directory as newer.
 const PREFIX: &str = "raft-kv";
-const VERSION: u32 = 3;
+const VERSION: u32 = 4;
+/// The format of 0.2.0, which differs only in its lack of [`EntryChecksums`].
+const PREVIOUS_VERSION: u32 = 3;
 const BYTES_MAX: u64 = 512;
 const CREATED: &str = "created";
 const MIGRATED: &str = "migrated";
@@ -18,6 +24,7 @@ pub(super) struct Format {
     pub(super) store: String,
     pub(super) id: u64,
     pub(super) is_migrated: bool,
+    pub(super) entry_checksums: EntryChecksums,
 }
 
 /// The contents of a `FORMAT` file.
@@ -30,9 +37,17 @@ pub(super) enum FormatFile {
 }
 
 impl Format {
+    pub(super) fn new(store: &str, id: u64, is_migrated: bool) -> Self {
+        Self { store: store.into(), id, is_migrated, entry_checksums: EntryChecksums::Present }
+    }
+
     fn text(&self) -> String {
+        let version = match self.entry_checksums {
+            EntryChecksums::Present => VERSION,
+            EntryChecksums::Absent => PREVIOUS_VERSION,
+        };
         let origin = if self.is_migrated { MIGRATED } else { CREATED };
-        let line = format!("{PREFIX} {VERSION} {} {:016x} {origin}", self.store, self.id);
+        let line = format!("{PREFIX} {version} {} {:016x} {origin}", self.store, self.id);
         format!("{line} {}\n", checksum(&line))
     }
 
@@ -59,6 +74,20 @@ impl Format {
     pub(super) fn commit(dir: &Dir) -> Result<(), StoreError> {
         dir.rename(NEXT_FORMAT_FILE, FORMAT_FILE)
     }
+
+    /// Durably changes `FORMAT` to the newest version. Returns `false` if that must be tried again later.
+    pub(super) fn upgrade(dir: &Dir) -> Result<bool, StoreError> {
+        let found = unless_busy(FormatFile::read(dir, FORMAT_FILE))?;
+        let Some(Some(FormatFile::Current(format))) = found else { return Ok(false) };
+        let Some(file) = unless_busy(dir.open(FORMAT_FILE))? else { return Ok(false) };
+
+        // The text keeps its length and lies in one sector, so this write is atomic.
+        let text = Self { entry_checksums: EntryChecksums::Present, ..format }.text();
+        match file.write(0, text.as_bytes()).and_then(|()| file.sync()) {
+            Err(error) if error.is_full() => Ok(false),
+            written => written.map(|()| true),
+        }
+    }
 }
 
 impl FormatFile {
@@ -75,8 +104,10 @@ impl FormatFile {
 
         if let [store, id, origin, _] = *rest {
             let id = u64::from_str_radix(id, 16).ok();
-            let is_migrated = origin == MIGRATED;
-            let format = Format { store: store.into(), id: id.unwrap_or_default(), is_migrated };
+            let mut format = Format::new(store, id.unwrap_or_default(), origin == MIGRATED);
+            if version.parse() == Ok(PREVIOUS_VERSION) {
+                format.entry_checksums = EntryChecksums::Absent;
+            }
             if format.text() == text {
                 return Some(Self::Current(format));
             }
@@ -125,8 +156,8 @@ mod tests {
 
     #[test]
     fn a_corrupt_version_is_not_taken_for_a_newer_one_after_further_damage() {
-        let format = Format { store: "File".into(), id: 0x6b1f_0c2a, is_migrated: false };
-        let corrupt = format.text().replace("raft-kv 3", "raft-kv 7").into_bytes();
+        let format = Format::new("File", 0x6b1f_0c2a, false);
+        let corrupt = format.text().replace("raft-kv 4", "raft-kv 6").into_bytes();
         assert!(!is_newer(&corrupt));
 
         for offset in 0..corrupt.len() {
@@ -141,7 +172,7 @@ mod tests {
 
     #[test]
     fn a_newer_format_may_keep_the_words_of_this_one() {
-        let line = "raft-kv 4 File 000000006b1f0c2a created";
+        let line = "raft-kv 5 File 000000006b1f0c2a created";
         assert!(is_newer(format!("{line} {}\n", checksum(line)).as_bytes()));
     }
 }

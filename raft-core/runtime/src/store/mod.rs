@@ -54,8 +54,9 @@ pub(crate) use backup::{backup_label, follow_clock};
 pub(crate) use dir::Lifetime;
 pub(crate) use entries::EntryCollector;
 pub use error::StoreError;
+pub(crate) use files::CorruptEntries;
+use files::EntryChecksums;
 pub use files::Files;
-pub(crate) use files::{CorruptEntries, EntryCopy};
 #[cfg(feature = "io")]
 pub use fs::OsFs;
 pub use fs::{Fs, FsFile, FsLock, MemoryFs};
@@ -154,13 +155,15 @@ pub struct Opening {
     pub segment_bytes: u64,
     /// Whether the directory was created in an older format, whose files must not be overwritten.
     is_migrated: bool,
+    entry_checksums: EntryChecksums,
 }
 
 impl Opening {
     /// Describes the directory `fs`, for opening a store directly, as tests do.
     pub fn new(fs: Arc<dyn Fs>, id: u64, is_new: bool) -> Self {
         let segment_bytes = StorageOptions::default().segment_bytes;
-        Self { fs, id, is_new, segment_bytes, is_migrated: false }
+        let entry_checksums = EntryChecksums::Present;
+        Self { fs, id, is_new, segment_bytes, is_migrated: false, entry_checksums }
     }
 }
 

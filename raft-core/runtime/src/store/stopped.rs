@@ -411,8 +411,7 @@ fn in_memory(dir: &Dir) -> Result<Box<dyn Store>, StoreError> {
 fn open_to_read(dir: &Dir, wanted: Option<&dyn OpenStore>) -> Result<Box<dyn Store>, StoreError> {
     match FormatFile::read(dir, FORMAT_FILE)? {
         Some(FormatFile::Current(format)) => {
-            let opening = Opening::new(dir.0.clone(), format.id, false);
-            let opening = Opening { is_migrated: format.is_migrated, ..opening };
+            let opening = storage::opening(dir, &format, false, StorageOptions::default());
             storage::kind_of(dir, &format.store, wanted)?.open(&opening)
         }
         Some(FormatFile::Old(name)) => {

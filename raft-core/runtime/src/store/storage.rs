@@ -14,8 +14,9 @@ use super::{
     Files, Fs, FsLock, OpenStore, Opening, Snapshots, Store, StoreError, Update,
     archive::ARCHIVE_FILE,
     backup::{RESTORED_FILE, RESTORING_FILE, no_cluster},
-    corrupt_entries::{explains_failure, found_at, found_in, read_copy},
+    corrupt_entries::{explains_failure, found_at, found_in, read_corrupt},
     dir::{Dir, PIECE_BYTES},
+    files::EntryChecksums,
     format::{self, FORMAT_FILE, Format, FormatFile, NEXT_FORMAT_FILE},
     groups::is_unnamed,
     manifest::MANIFEST_FILE,
@@ -240,12 +241,6 @@ impl Storage {
             self.host_record = host_record;
             self.update_copy();
         }
-
-        for (group, batch) in batches {
-            if let Some(state) = batch.changes().and_then(|changes| changes.state.as_ref()) {
-                self.separate_covered_entries(*group, state)?;
-            }
-        }
         Ok(())
     }
 
@@ -324,6 +319,20 @@ impl Storage {
         Ok(())
     }
 
+    /// Moves a file store of format 3 to format 4. Call this once no member can go back to 0.2.0.
+    pub(crate) fn upgrade_format(&mut self) -> Result<(), StoreError> {
+        let dir = self.dir.clone();
+        self.write(|store| {
+            if let Some(checksums) = store.as_files().map(|files| files.entry_checksums())
+                && *checksums == EntryChecksums::Absent
+                && Format::upgrade(&dir)?
+            {
+                *checksums = EntryChecksums::Present;
+            }
+            Ok(())
+        })
+    }
+
     /// Records a clean shutdown. Nothing can be saved or read afterwards.
     pub fn close(&mut self) -> Result<(), StoreError> {
         let closed = self.write(|store| store.close());
@@ -379,14 +388,15 @@ fn read_any_journal(
     let mut last_corrupt = LogIndex::ZERO;
     let mut failure = None;
     let entries = std::iter::from_fn(|| {
-        let read = read_copy(store, group, next, LogIndex(u64::MAX), PIECE_BYTES);
-        let copy = read.map_err(|error| failure = Some(error)).ok()?;
+        let read = store.read(group, next, LogIndex(u64::MAX), PIECE_BYTES).or_else(|error| {
+            let corrupt = read_corrupt(store, group, next).ok_or(error)?;
+            last_corrupt = corrupt.last().unwrap_or_default().index;
+            Ok(corrupt)
+        });
 
-        next = copy.entries.last()?.index.next();
-        if !copy.is_intact {
-            last_corrupt = next.prev();
-        }
-        Some(copy.entries)
+        let entries = read.map_err(|error| failure = Some(error)).ok()?;
+        next = entries.last()?.index.next();
+        Some(entries)
     });
 
     // A restart needs its memory for the state, so a cache that evicts starts empty.
@@ -454,6 +464,7 @@ pub(super) fn opening(
         is_new,
         segment_bytes: options.segment_bytes,
         is_migrated: format.is_migrated,
+        entry_checksums: format.entry_checksums,
     }
 }
 
@@ -515,7 +526,7 @@ fn begin_store(
     is_migrated: bool,
     options: StorageOptions,
 ) -> Result<Box<dyn Store>, StoreError> {
-    let format = Format { store: kind.name().into(), id: dir.0.random(), is_migrated };
+    let format = Format::new(kind.name(), dir.0.random(), is_migrated);
     format.begin(dir)?;
 
     let mut store = kind.open(&opening(dir, &format, true, options))?;

@@ -249,6 +249,26 @@ fn an_only_member_starts_if_the_corrupt_entry_was_saved_with_entries_after_the_s
 }
 
 #[test]
+fn a_directory_of_format_3_is_upgraded_once_the_cluster_has_the_rules() {
+    let mut cluster = without_snapshots(2);
+    cluster.stop(&[1]);
+    let path = cluster.directory(1).join("FORMAT");
+    let current = fs::read_to_string(&path).unwrap();
+    let line = current.rsplit_once(' ').unwrap().0.replace("raft-kv 4", "raft-kv 3");
+    fs::write(&path, format!("{line} {:08x}\n", crc32fast::hash(line.as_bytes()))).unwrap();
+
+    cluster.start(&[1]);
+    cluster.write(1);
+    wait_until("n1 had format 4", || fs::read_to_string(&path).unwrap() == current);
+    cluster.write(1);
+    cluster.stop(&[1]);
+
+    cluster.start(&[1]);
+    cluster.wait_until_healed();
+    assert_nothing_was_rebuilt(&cluster);
+}
+
+#[test]
 fn a_server_never_truncates_the_last_copy_of_a_committed_write() {
     let mut cluster = without_snapshots(2);
     wait_until("n1 led", || cluster.server(1).admin().transfer_to(1).wait().is_ok());

@@ -10,9 +10,11 @@ use crate::random::stream::Stream;
 
 const RECORDS_START: usize = 40;
 const HEADER_BYTES: usize = 32;
-const KIND_OF_ENTRIES: u8 = 5;
-/// The size of the first and last index before the encoded entries.
+const KIND_OF_ENTRIES: u8 = 6;
+/// The size of the first and last index at the start of the body.
 const RANGE_BYTES: usize = 16;
+/// The size of the number of checksums, and of each checksum.
+const CHECKSUM_BYTES: usize = 4;
 
 /// Returns the index and the place of each command's payload that the main group has in `segment`.
 fn payloads(segment: &[u8]) -> Vec<(LogIndex, Range<usize>)> {
@@ -29,7 +31,9 @@ fn payloads(segment: &[u8]) -> Vec<(LogIndex, Range<usize>)> {
         let is_main_group = number(&header[16..24]) >> 62 == 0;
         if header[12] == KIND_OF_ENTRIES
             && is_main_group
-            && let Ok(entries) = decode_entries(body[RANGE_BYTES..].to_vec().into())
+            && let Some((count, rest)) = body[RANGE_BYTES..].split_at_checked(CHECKSUM_BYTES)
+            && let Some(encoded) = rest.get(number(count) as usize * CHECKSUM_BYTES..)
+            && let Ok(entries) = decode_entries(encoded.to_vec().into())
         {
             let mut at = end - entries.len_bytes() as usize;
             for stored in entries.iter() {

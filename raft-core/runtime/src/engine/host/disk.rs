@@ -80,6 +80,8 @@ pub(super) struct Disk {
     /// A corrupt snapshot file that the scrub has found, until its replica has been notified.
     corrupt_snapshot: Option<(GroupId, SnapshotFile)>,
     is_low: bool,
+    /// Whether the directory may get a format that 0.2.0 cannot read.
+    may_upgrade: bool,
     measure_at: Instant,
     pub(super) used_bytes: Option<u64>,
     pub(super) saves: Histogram,
@@ -104,6 +106,7 @@ impl Disk {
             snapshot_scrub: None,
             corrupt_snapshot: None,
             is_low: false,
+            may_upgrade: false,
             measure_at: Instant(0),
             used_bytes: None,
             saves: Histogram::default(),
@@ -187,6 +190,11 @@ impl Disk {
         })
     }
 
+    /// Lets the next step of the scrub upgrade the directory's format.
+    pub(super) const fn allow_upgrade(&mut self) {
+        self.may_upgrade = true;
+    }
+
     /// Returns whether the disk was nearly full at the latest check.
     pub(super) const fn is_low(&self) -> bool {
         self.is_low
@@ -216,8 +224,12 @@ impl Disk {
         } else if self.scrub_at.is_some_and(|at| at <= now) {
             self.scrub_at = None;
             self.scrub_began_at = now;
-            Some(self.on_log(|storage| {
+            let may_upgrade = self.may_upgrade;
+            Some(self.on_log(move |storage| {
                 storage.scrub()?;
+                if may_upgrade {
+                    storage.upgrade_format()?;
+                }
                 Ok(DiskDone::Scrubbed(storage.corrupt_entries()))
             }))
         } else {

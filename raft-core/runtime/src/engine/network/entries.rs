@@ -27,8 +27,8 @@ pub(in crate::engine) enum EntriesMessage {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::engine) enum EntriesResponse {
-    /// Supplies encoded entries. Unless they are intact, only their positions are certain.
-    Copy { entries: Bytes, is_intact: bool },
+    /// Supplies encoded entries.
+    Copy(Bytes),
     /// The sender's snapshot covers the first entry. A copy may follow.
     Covered,
     /// The sender's disk has a vote and lacks the entry, and accepts no entries from a term below `term`.

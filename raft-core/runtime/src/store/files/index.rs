@@ -1,6 +1,6 @@
 //! The locations of each group's state record and entries in the segments.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use raft_core::{GroupId, LogIndex};
 
@@ -56,13 +56,14 @@ pub(super) struct Index {
     corrupt: BTreeMap<(u64, u64), Record>,
 }
 
-/// Consecutive entries whose only copy is in a corrupt record.
+/// Consecutive entries of one record that are corrupt, and have no other copy.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Gap {
     pub(super) first: LogIndex,
     pub(super) last: LogIndex,
-    pub(super) segment: u64,
-    pub(super) record: Record,
+    pub(super) group: GroupId,
+    /// The place of the record.
+    pub(super) location: Location,
 }
 
 /// The approximate number of bytes that are still needed in each segment.
@@ -102,8 +103,8 @@ impl Span {
 impl Index {
     /// Applies a durable record of `segment`. The entries of a group may have gaps while segments
     /// are replayed, because entries that were copied forward appear after later ones.
-    pub(super) fn apply(&mut self, segment: u64, record: Record) {
-        let Record { group: id, change, start, end, .. } = record;
+    pub(super) fn apply(&mut self, segment: u64, record: &Record) {
+        let Record { group: id, change, start, end, .. } = *record;
         let group = self.groups.entry(id).or_default();
         let live = &mut self.live;
         let location = Location { segment, start, end };
@@ -131,7 +132,7 @@ impl Index {
     /// Returns whether the effect of a `record` that is about to be applied is certain. A body that has
     /// come from another record states a valid range too, but not the one that continues the log.
     pub(super) fn is_plausible(&self, record: &Record, earlier_in_save: &[Record]) -> bool {
-        let (Change::Entries(first, _), Trust::Change) = (record.change, record.trust) else {
+        let (Change::Entries(first, _), Trust::Change) = (record.change, &record.trust) else {
             return true;
         };
 
@@ -149,31 +150,35 @@ impl Index {
         next.is_none_or(|next| next == first)
     }
 
-    pub(super) fn note_if_corrupt(&mut self, segment: u64, record: Record) {
-        if record.trust != Trust::Everything && matches!(record.change, Change::Entries(..)) {
-            self.corrupt.insert((segment, record.start), record);
+    pub(super) fn note_if_corrupt(&mut self, segment: u64, record: &Record) {
+        if !record.corrupt_entries().is_empty() {
+            self.corrupt.insert((segment, record.start), record.clone());
         }
     }
 
-    /// Returns the entries that are stored only in corrupt records, and forgets the other such records.
+    /// Returns the entries that have only a corrupt copy, and forgets the records that have none of those.
     pub(super) fn gaps(&mut self) -> Vec<Gap> {
         let mut gaps = Vec::new();
-        self.corrupt.retain(|&(segment, _), &mut record| {
-            let Change::Entries(first, last) = record.change else { return false };
+        self.corrupt.retain(|&(segment, _), record| {
             let Some(group) = self.groups.get(&record.group) else { return false };
+            let location = Location { segment, start: record.start, end: record.end };
 
             let known = gaps.len();
-            let spans = group.spans.range(first..).map(|(_, span)| span);
-            for span in spans.take_while(|span| span.first <= last) {
-                if span.location.contains(segment, &record) {
-                    let (first, last) = (first.max(span.first), last.min(span.last));
-                    gaps.push(Gap { first, last, segment, record });
+            for (first, last) in
+                record.corrupt_entries().into_iter().map(RangeInclusive::into_inner)
+            {
+                let spans = group.spans.range(first..).map(|(_, span)| span);
+                for span in spans.take_while(|span| span.first <= last) {
+                    if span.location.contains(segment, record) {
+                        let (first, last) = (first.max(span.first), last.min(span.last));
+                        gaps.push(Gap { first, last, group: record.group, location });
+                    }
                 }
             }
             gaps.len() > known
         });
 
-        gaps.sort_by_key(|gap| (gap.record.group, gap.first));
+        gaps.sort_by_key(|gap| (gap.group, gap.first));
         gaps
     }
 }

@@ -3,6 +3,7 @@
 //! A save appends its records to the newest segment with one write and one sync. Segments are
 //! deleted oldest first, so replaying the remaining ones always gives the current state.
 
+mod entry_body;
 mod filler;
 mod gaps;
 mod index;
@@ -22,10 +23,11 @@ use super::{
     entries::EntryCollector,
     manifest::{Extent, Manifest},
 };
+pub(super) use entry_body::EntryChecksums;
 use filler::Filler;
-pub(crate) use gaps::{CorruptEntries, EntryCopy};
+pub(crate) use gaps::CorruptEntries;
 use index::{Index, Location, Span};
-use record::{Change, HEADER_BYTES, Header, Record, Save, Trust};
+use record::{Change, HEADER_BYTES, Record, Save, Trust};
 use recover::{Recovered, recover};
 pub(super) use salvage::salvage_state;
 pub(super) use segment::SegmentName;
@@ -75,7 +77,7 @@ impl OpenStore for Files {
             len,
             leftovers: Some(leftovers),
             last_read: None,
-            save: Save::default(),
+            save: Save { entry_checksums: opening.entry_checksums, ..Save::default() },
             scrub_position: ScrubPosition::start_of(0),
             compacted_steps: 0,
         }))
@@ -131,6 +133,10 @@ impl Log {
         let last = self.newest.number;
         let first = self.sealed.first_key_value().map_or(last, |(number, _)| *number);
         Extent { is_clean: false, first, last, end: self.end, len: self.len }
+    }
+
+    pub(super) const fn entry_checksums(&mut self) -> &mut EntryChecksums {
+        &mut self.save.entry_checksums
     }
 
     /// Prepares the first write. Opening does not, so that a failed start leaves an existing log
@@ -208,7 +214,7 @@ impl Log {
 
         self.end += self.save.bytes.len() as u64;
         for record in &self.save.records {
-            self.index.apply(self.newest.number, *record);
+            self.index.apply(self.newest.number, record);
         }
         self.save.clear();
         self.manifest.note(self.extent())
@@ -219,7 +225,7 @@ impl Log {
     fn visit(
         &mut self,
         location: Location,
-        mut visit: impl FnMut(Header, Record, Bytes) -> Option<()>,
+        mut visit: impl FnMut(&Record, Bytes) -> Option<()>,
     ) -> Result<(), StoreError> {
         let segment = if location.segment == self.newest.number {
             &self.newest
@@ -230,9 +236,9 @@ impl Log {
 
         let bytes = Bytes::from(segment.file.read(location.start, location.end - location.start)?);
         for item in segment.records(location.start, &bytes) {
-            let (header, record, data) = item?;
-            self.index.note_if_corrupt(location.segment, record);
-            visit(header, record, bytes.slice_ref(data))
+            let (_, record, data) = item?;
+            self.index.note_if_corrupt(location.segment, &record);
+            visit(&record, bytes.slice_ref(data))
                 .ok_or_else(|| segment.corrupt_record(record.start))?;
         }
         Ok(())
@@ -246,9 +252,16 @@ impl Log {
         first: LogIndex,
     ) -> Result<Entries, StoreError> {
         let mut collector = EntryCollector::new(first, span.last, u64::MAX);
-        self.visit(span.location, |_, record, data| {
+        self.visit(span.location, |record, data| {
             let is_wanted = record.group == group && matches!(record.change, Change::Entries(..));
-            if is_wanted && record.trust == Trust::Everything {
+            if !is_wanted {
+                return Some(());
+            }
+
+            if let Some(corrupt) = record.corrupt_entries().iter().find(|at| *at.end() >= first) {
+                collector.end_before(*corrupt.start());
+            }
+            if record.trust != Trust::Change {
                 collector.add(decode_entries(data).ok()?.runs());
             }
             Some(())
@@ -265,7 +278,7 @@ impl Log {
 
     fn read_state(&mut self, location: Location) -> Result<Bytes, StoreError> {
         let mut state = Bytes::new();
-        self.visit(location, |_, record, data| {
+        self.visit(location, |record, data| {
             if record.change != Change::State || record.trust != Trust::Everything {
                 return None;
             }

@@ -3,26 +3,16 @@
 //! A record is a header and a body, padded to a multiple of 8 bytes. The header's checksum also
 //! covers the segment's secret key and the record's offset, so neither a payload that looks like a
 //! record nor a record at the wrong place is accepted.
-//!
-//! A record of entries has a further checksum of its *head*, which is all of the body except the payloads
-//! that only the state machine reads. After a payload is corrupted, the node can thus still start and vote.
 
-use bytes::Bytes;
-use raft_core::{
-    Entries, GroupId, LogIndex,
-    wire::{decode_entries, encode_entries},
-};
+use std::ops::RangeInclusive;
 
-use crate::store::{
-    Update,
-    dir::u64_at,
-    entries::{PIECE_ENTRIES, pieces},
-};
+use raft_core::{Entries, GroupId, LogIndex};
+
+use super::entry_body::{EntryBody, EntryChecksums};
+use crate::store::{Update, dir::u64_at, entries::pieces};
 
 pub(super) const HEADER_BYTES: usize = 32;
 pub(super) const ALIGNMENT: usize = 8;
-/// The size of the first and last index before the encoded entries.
-const RANGE_BYTES: usize = 16;
 
 /// The positions of the fields in a header.
 mod field {
@@ -44,6 +34,7 @@ const STATE: u8 = 2;
 const TRUNCATE: u8 = 3;
 const COMPACT: u8 = 4;
 const ENTRIES: u8 = 5;
+const CHECKSUMMED_ENTRIES: u8 = 6;
 
 /// The effect of a record on its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,17 +48,19 @@ pub(super) enum Change {
 }
 
 /// How much of a record's body can be trusted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Trust {
     Everything,
-    /// The positions and kinds of the entries, and the payloads that the node itself reads.
-    Head,
+    /// The entries, except for the commands at the `corrupt` indexes.
+    Head {
+        corrupt: Vec<RangeInclusive<LogIndex>>,
+    },
     /// Only the record's [`Change`].
     Change,
 }
 
 /// A record without its body.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Record {
     pub(super) group: GroupId,
     pub(super) change: Change,
@@ -75,6 +68,17 @@ pub(super) struct Record {
     /// The record's range of bytes in its segment.
     pub(super) start: u64,
     pub(super) end: u64,
+}
+
+impl Record {
+    /// Returns the indexes of the record's entries that cannot be read, in ascending order.
+    pub(super) fn corrupt_entries(&self) -> Vec<RangeInclusive<LogIndex>> {
+        match (&self.trust, self.change) {
+            (Trust::Head { corrupt }, _) => corrupt.clone(),
+            (Trust::Change, Change::Entries(first, last)) => vec![first..=last],
+            _ => Vec::new(),
+        }
+    }
 }
 
 /// A header whose checksum matches.
@@ -91,18 +95,6 @@ pub(super) struct Header {
     body_checksum: u32,
     /// 0 in other records than those of entries, and in those that 0.2.0 has written.
     head_checksum: u16,
-}
-
-/// Returns the checksum of the head of `body`, which is the encoding of `entries`. It is never 0.
-fn head_checksum(body: &[u8], entries: &Entries) -> u16 {
-    let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&body[..body.len() - entries.len_bytes() as usize]);
-    for stored in entries.iter().filter(|stored| stored.entry.kind.is_mark()) {
-        hasher.update(&stored.entry.payload);
-    }
-
-    let checksum = hasher.finalize();
-    ((checksum ^ checksum >> 16) as u16).max(1)
 }
 
 fn header_checksum(key: u64, offset: u64, header: &[u8]) -> u32 {
@@ -145,49 +137,31 @@ impl Header {
     pub(super) fn record<'a>(&self, bytes: &'a [u8]) -> Option<(Record, &'a [u8])> {
         let padded = bytes.get(HEADER_BYTES..usize::try_from(self.record_bytes()).ok()?)?;
         let body = &padded[..self.body_bytes as usize];
-        let index = |at| LogIndex(u64_at(body, at));
-        let (change, data) = match self.kind {
-            REMOVE => (Change::Remove, body),
-            STATE => (Change::State, body),
-            TRUNCATE => (Change::Truncate(index(0)), body),
-            COMPACT => (Change::Compact(index(0)), body),
-            ENTRIES => (Change::Entries(index(0), index(8)), body.get(RANGE_BYTES..)?),
-            _ => return None,
-        };
+        let is_intact = crc32fast::hash(padded) == self.body_checksum;
+        let index = LogIndex(u64_at(body, 0));
 
-        let trust = match change {
-            _ if crc32fast::hash(padded) == self.body_checksum => Trust::Everything,
-            Change::State => Trust::Change,
-            Change::Entries(first, last) => self.trust_in_entries(body, first, last)?,
-            Change::Remove | Change::Truncate(_) | Change::Compact(_) => return None,
+        let (change, trust, data) = match self.kind {
+            REMOVE if is_intact => (Change::Remove, Trust::Everything, body),
+            STATE if is_intact => (Change::State, Trust::Everything, body),
+            STATE => (Change::State, Trust::Change, body),
+            TRUNCATE if is_intact => (Change::Truncate(index), Trust::Everything, body),
+            COMPACT if is_intact => (Change::Compact(index), Trust::Everything, body),
+            ENTRIES | CHECKSUMMED_ENTRIES => {
+                let checksums = if self.kind == ENTRIES {
+                    EntryChecksums::Absent
+                } else {
+                    EntryChecksums::Present
+                };
+                let body = EntryBody::split(body, checksums)?;
+                let trust =
+                    if is_intact { Trust::Everything } else { body.examine(self.head_checksum)? };
+                (Change::Entries(body.first(), body.last()), trust, body.encoded)
+            }
+            _ => return None,
         };
 
         let end = self.offset + self.record_bytes();
         Some((Record { group: self.group, change, trust, start: self.offset, end }, data))
-    }
-
-    /// Judges a corrupt `body` that claims to hold the entries from `first` to `last`.
-    fn trust_in_entries(&self, body: &[u8], first: LogIndex, last: LogIndex) -> Option<Trust> {
-        let is_possible =
-            LogIndex::ZERO < first && first <= last && last.since(first) < PIECE_ENTRIES;
-        // The encoding states the range again, unless it is the corrupt part.
-        let Ok(entries) = decode_entries(Bytes::copy_from_slice(&body[RANGE_BYTES..])) else {
-            return is_possible.then_some(Trust::Change);
-        };
-        if entries.first() != Some(first) || entries.last()?.index != last {
-            return None;
-        }
-
-        let has_head = head_checksum(body, &entries) == self.head_checksum;
-        Some(if has_head { Trust::Head } else { Trust::Change })
-    }
-
-    /// Returns whether this record was written with exactly these `entries`.
-    pub(super) fn was_written_with(&self, entries: &Entries) -> bool {
-        let mut body = Vec::new();
-        put_entries(entries, &mut body);
-        body.resize(body.len().next_multiple_of(ALIGNMENT), 0);
-        crc32fast::hash(&body) == self.body_checksum
     }
 }
 
@@ -199,6 +173,7 @@ pub(super) struct Save {
     pub(super) records: Vec<Record>,
     /// Whether a body exceeds the limit of the format, so that the save must not be written.
     pub(super) is_too_large: bool,
+    pub(super) entry_checksums: EntryChecksums,
 }
 
 impl Save {
@@ -234,13 +209,18 @@ impl Save {
     }
 
     pub(super) fn add_entries(&mut self, group: GroupId, entries: &Entries) {
+        let entry_checksums = self.entry_checksums;
+        let kind = match entry_checksums {
+            EntryChecksums::Present => CHECKSUMMED_ENTRIES,
+            EntryChecksums::Absent => ENTRIES,
+        };
+
         for piece in pieces(entries) {
             let Some((first, last)) = piece.first().zip(piece.last()) else { continue };
             let start = self.bytes.len();
             let mut checksum = 0;
-            self.add(group, ENTRIES, Change::Entries(first, last.index), |out| {
-                put_entries(&piece, out);
-                checksum = head_checksum(&out[start + HEADER_BYTES..], &piece);
+            self.add(group, kind, Change::Entries(first, last.index), |out| {
+                checksum = EntryBody::write(&piece, entry_checksums, out);
             });
             self.bytes[start..][field::HEAD_CHECKSUM].copy_from_slice(&checksum.to_le_bytes());
         }
@@ -284,12 +264,6 @@ impl Save {
             header[field::CHECKSUM].copy_from_slice(&checksum.to_le_bytes());
         }
     }
-}
-
-fn put_entries(entries: &Entries, out: &mut Vec<u8>) {
-    put_index(entries.first().unwrap_or_default(), out);
-    put_index(entries.last().unwrap_or_default().index, out);
-    encode_entries(entries, out);
 }
 
 fn put_index(index: LogIndex, out: &mut Vec<u8>) {

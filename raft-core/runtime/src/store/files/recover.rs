@@ -127,8 +127,8 @@ fn replay(segment: &Segment, bytes: &[u8], durable_end: u64, index: &mut Index) 
         valid_end = record.end;
         save.push(record);
         if header.is_last {
-            save.drain(..).for_each(|record| index.apply(segment.number, record));
-            end = record.end;
+            save.drain(..).for_each(|record| index.apply(segment.number, &record));
+            end = valid_end;
         }
     }
 

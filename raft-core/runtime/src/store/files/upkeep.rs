@@ -123,7 +123,7 @@ impl Log {
     }
 
     fn has_gap_in(&mut self, segment: u64) -> bool {
-        self.index.gaps().iter().any(|gap| gap.segment == segment)
+        self.index.gaps().iter().any(|gap| gap.location.segment == segment)
     }
 
     /// Adds the live state records and entries of `segment` to the next save.
@@ -180,7 +180,7 @@ impl Log {
                     return Err(segment.corrupt_record(record.start));
                 }
 
-                self.index.note_if_corrupt(number, record);
+                self.index.note_if_corrupt(number, &record);
                 offset = record.end;
             }
             if offset == start {

@@ -174,8 +174,11 @@ impl Host {
     /// Lets the leader adopt the rules, once all `members` are known to run a release that has them.
     fn offer_rules(&mut self, members: &[NodeId]) {
         let has_rules = self.main.group.has_rules();
-        if has_rules && let Some(groups) = &mut self.named {
-            groups.on_hosts_have_rules();
+        if has_rules {
+            self.resources.disk.allow_upgrade();
+            if let Some(groups) = &mut self.named {
+                groups.on_hosts_have_rules();
+            }
         }
 
         // A member that has not taken part in the bootstrap may become the first leader.

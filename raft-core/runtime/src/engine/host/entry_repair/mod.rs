@@ -1,7 +1,7 @@
 //! The repair of single corrupt entries, while their replica keeps running and voting.
 //!
-//! This is the protocol-aware recovery of Alagappan and others (FAST 2018). The entries of each corrupt
-//! record end in one of these ways:
+//! This is the protocol-aware recovery of Alagappan and others (FAST 2018). Corrupt entries end in one of
+//! these ways:
 //!
 //! | situation | result |
 //! |---|---|
@@ -39,7 +39,7 @@ use crate::{
             frame::Control,
         },
     },
-    store::{CorruptEntries, EntryCopy, Storage, StoreError},
+    store::{CorruptEntries, Storage, StoreError},
 };
 
 /// How long a replica waits for a copy before it tries a costlier way, in maximum election timeouts.
@@ -58,8 +58,6 @@ enum Job {
     /// Looks up which entries are still corrupt.
     Survey,
     Replace,
-    /// Combines two corrupt copies. That may fail, and so must not keep an intact copy out.
-    Reconstruct,
 }
 
 /// The result of work that [`EntryRepair`] has started.
@@ -79,13 +77,11 @@ pub(super) struct EntryRepair {
     supplier: Supplier,
 }
 
-/// The search for the entries of one corrupt record.
+/// The search for consecutive corrupt entries.
 struct Search {
     corrupt: CorruptEntries,
     /// The first entry that the replica has asked for.
     wanted: Option<LogPosition>,
-    /// The entry at which the next round asks instead, because a corrupt copy has ended before it.
-    resume_at: Option<LogIndex>,
     round_at: Instant,
     /// When the replica stops relying on a copy alone.
     overdue_at: Instant,
@@ -109,7 +105,6 @@ impl Search {
         Self {
             corrupt,
             wanted: None,
-            resume_at: None,
             round_at,
             overdue_at,
             term: Term::ZERO,
@@ -285,13 +280,11 @@ impl EntryRepair {
         }
 
         let bytes_max = u64::from(services.network.limits().frame_bytes_max / 2);
-        let resumed = search.resume_at.take().and_then(|index| position_at(node, index));
-        let first = resumed.unwrap_or(wanted);
         let mut peers = node.configuration_in_force_ref().members();
         peers.retain(|peer| *peer != node.id());
         for peer in &peers {
             let message = EntriesMessage::Request { last, bytes_max };
-            send(*peer, EntriesFrame { origin: node.origin(), first, message }, services);
+            send(*peer, EntriesFrame { origin: node.origin(), first: wanted, message }, services);
         }
 
         let is_applied = wanted.index <= node.applied();
@@ -355,27 +348,18 @@ impl EntryRepair {
         };
         // After a truncation, the node has other entries than the store until they are durable.
         let is_stored = search.corrupt.last <= node.durable() && has_entry(node, first);
-        if search.wanted.is_none_or(|wanted| first < wanted) || !is_stored {
+        if search.wanted != Some(first) || !is_stored {
             return;
         }
 
         match response {
-            EntriesResponse::Copy { entries, is_intact } => {
+            EntriesResponse::Copy(entries) => {
                 let entries = decode_entries(entries).unwrap_or_default();
-                let entries = matching_prefix(&entries, node, search.corrupt.last);
-                let job = if is_intact { Job::Replace } else { Job::Reconstruct };
-                if !is_intact && !self.jobs.contains(&job) {
-                    let next = entries.last().map(|end| end.index.next());
-                    search.resume_at = next.filter(|next| *next <= search.corrupt.last);
-                }
-
-                let copy = EntryCopy { entries, is_intact };
-                self.start(job, services, move |storage| {
-                    storage.repair_entries(origin.group, copy)
+                let copy = matching_prefix(&entries, node, search.corrupt.last);
+                self.start(Job::Replace, services, move |storage| {
+                    storage.repair_entries(origin.group, &copy)
                 });
             }
-            // The other responses count only for the first entry.
-            _ if search.wanted != Some(first) => {}
             EntriesResponse::Covered => {
                 search.covering.insert(from);
             }

@@ -35,14 +35,13 @@ impl Request {
     fn read(self, storage: &mut Storage) -> Result<Option<EntriesFrame>, StoreError> {
         let Self { origin, first, last, bytes_max, .. } = self;
         let copy = storage.read_copy(origin.group, first.index, last, bytes_max)?;
-        let Some(copy) = copy.filter(|copy| starts_with_data(&copy.entries, first)) else {
+        let Some(copy) = copy.filter(|copy| starts_with_data(copy, first)) else {
             return Ok(None);
         };
 
         let mut entries = Vec::new();
-        encode_entries(&copy.entries, &mut entries);
-        let copy = EntriesResponse::Copy { entries: entries.into(), is_intact: copy.is_intact };
-        Ok(Some(self.response(copy)))
+        encode_entries(&copy, &mut entries);
+        Ok(Some(self.response(EntriesResponse::Copy(entries.into()))))
     }
 }
 
