@@ -264,7 +264,7 @@ impl Serve {
             .start_at_newest_version()
             .administrative::<Keyspace>(machine::changes_limits)
             .allow_users(self.allow_users.clone().unwrap_or_default())
-            .metrics_prefix("kv")
+            .metrics_prefix(http::METRICS_PREFIX)
             .service()
             .options(|options| options.level = self.level);
         config = self.with_addresses(config, identity.is_some())?;

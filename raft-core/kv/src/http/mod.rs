@@ -22,6 +22,7 @@ use axum::http::StatusCode;
 use bytes::Bytes;
 use raft_runtime::{
     Health, ReadLevel,
+    engine::Metric,
     transport::{LocalUsers, Tls, WebFilter},
 };
 use tokio::{
@@ -36,6 +37,8 @@ use crate::{
     machine::{Extended, Found, subscribers::Subscribers, usage_query},
 };
 
+/// The start of the names of all metrics.
+pub(crate) const METRICS_PREFIX: &str = "kv";
 /// The memory for all request bodies together, and likewise for all unsent results of reads.
 const BUFFER_BYTES: usize = 128 << 20;
 /// The memory for the large changes that watchers have not read yet.
@@ -213,10 +216,8 @@ impl Shared {
             ]);
         }
 
-        let lines = gauges.iter().map(|(name, help, value)| {
-            format!("# HELP kv_{name} {help}\n# TYPE kv_{name} gauge\nkv_{name} {value}\n")
-        });
-        lines.collect()
+        let gauges = gauges.into_iter().map(|(name, help, value)| Metric::gauge(name, help, value));
+        gauges.map(|gauge| gauge.to_text(METRICS_PREFIX)).collect()
     }
 
     fn is_stalled(&self) -> bool {

@@ -71,7 +71,7 @@ fn clients_that_do_not_read_their_responses_take_bounded_memory() {
         socket.write_all(&requests).unwrap();
         socket
     });
-    wait_for("closing them", || metric(&address, "slow_connections") >= 10);
+    wait_for("closing them", || metric(&address, "slow_connections_total") >= 10);
     client.write(KvCommand::put("a", "b")).wait().unwrap();
 
     let (_, server) = &servers.running[0];

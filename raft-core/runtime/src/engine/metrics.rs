@@ -1,8 +1,11 @@
 //! Metrics as plain data, and the text format of Prometheus.
+//!
+//! `prometheus-client` writes only OpenMetrics, which has another content type and does not allow a
+//! program to append its own metrics to the page.
 
 use std::fmt::Write;
 
-use raft_core::NodeId;
+use raft_core::{NodeId, driver::Figure};
 
 const SECOND_NS: u64 = 1_000_000_000;
 /// The upper bounds of a histogram's buckets are this time and its doubles, up to 16.384 s.
@@ -30,8 +33,6 @@ pub enum MetricKind {
     Counter,
     /// A distribution of times.
     Histogram,
-    /// The deprecated duplicate of a counter. It has no type, because its name lacks `_total`.
-    Deprecated,
 }
 
 /// One value of a [`Metric`].
@@ -81,17 +82,14 @@ impl Metric {
         Self { name, help, kind, samples: vec![Sample::new("", None, value)] }
     }
 
-    pub(super) fn gauge(name: &str, help: &'static str, value: u64) -> Self {
+    /// Creates a gauge without labels.
+    #[must_use]
+    pub fn gauge(name: &str, help: &'static str, value: u64) -> Self {
         Self::single(name.into(), help, MetricKind::Gauge, value)
     }
 
     pub(super) fn counter(name: &str, help: &'static str, value: u64) -> Self {
         Self::single(format!("{name}_total"), help, MetricKind::Counter, value)
-    }
-
-    pub(super) fn deprecated(name: &str, value: u64) -> Self {
-        let help = "Deprecated. docs/operate/monitoring.md names its replacement.";
-        Self::single(name.into(), help, MetricKind::Deprecated, value)
     }
 
     pub(super) fn per_peer(
@@ -117,35 +115,39 @@ impl Metric {
         samples.push(Sample::new("_count", None, count));
         Self { name: name.into(), help, kind: MetricKind::Histogram, samples }
     }
-}
 
-fn seconds(ns: u64) -> String {
-    let text = format!("{}.{:09}", ns / SECOND_NS, ns % SECOND_NS);
-    text.trim_end_matches('0').trim_end_matches('.').into()
-}
-
-/// Returns the metrics in the text format of Prometheus.
-pub(super) fn page(prefix: &str, metrics: &[Metric]) -> String {
-    let mut page = String::new();
-    for Metric { name, help, kind, samples } in metrics {
+    /// Returns the lines of this metric in the text format of Prometheus, or nothing if it has no samples.
+    #[must_use]
+    pub fn to_text(&self, prefix: &str) -> String {
+        let Self { name, help, kind, samples } = self;
         if samples.is_empty() {
-            continue;
+            return String::new();
         }
 
         let kind = match kind {
             MetricKind::Gauge => "gauge",
             MetricKind::Counter => "counter",
             MetricKind::Histogram => "histogram",
-            MetricKind::Deprecated => "untyped",
         };
         let name = format!("{prefix}_{name}");
-        let _infallible = writeln!(page, "# HELP {name} {help}\n# TYPE {name} {kind}");
+        let mut text = format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
 
         for Sample { suffix, label, value, is_ns } in samples {
             let label = label.as_ref().map(|(name, value)| format!("{{{name}=\"{value}\"}}"));
             let value = if *is_ns { seconds(*value) } else { value.to_string() };
-            let _infallible = writeln!(page, "{name}{suffix}{} {value}", label.unwrap_or_default());
+            let _infallible = writeln!(text, "{name}{suffix}{} {value}", label.unwrap_or_default());
         }
+        text
     }
-    page
+}
+
+impl From<Figure> for Metric {
+    fn from(Figure { name, help, grows, value }: Figure) -> Self {
+        if grows { Self::counter(name, help, value) } else { Self::gauge(name, help, value) }
+    }
+}
+
+fn seconds(ns: u64) -> String {
+    let text = format!("{}.{:09}", ns / SECOND_NS, ns % SECOND_NS);
+    text.trim_end_matches('0').trim_end_matches('.').into()
 }

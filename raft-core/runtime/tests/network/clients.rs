@@ -65,10 +65,10 @@ fn garbage_closes_its_connection_and_is_counted() {
         after_handshake(&encode(Frame::Raft("only nodes may send this".into()))),
     ];
     garbage.iter().for_each(|bytes| await_close(send(&address, bytes)));
-    assert_eq!(metric(&address, "garbage_connections"), garbage.len() as u64);
+    assert_eq!(metric(&address, "garbage_connections_total"), garbage.len() as u64);
 
     await_close(send(&address, &handshake("another", None)));
-    assert_eq!(metric(&address, "foreign_connections"), 1);
+    assert_eq!(metric(&address, "foreign_connections_total"), 1);
     put(&server, "a", "b");
 }
 
@@ -80,7 +80,7 @@ fn corrupt_messages_of_a_node_are_dropped_and_counted() {
         node.write_all(&encode(Frame::Raft(vec![7; 1_000].into()))).unwrap();
         node.write_all(&encode(Frame::Chunk(vec![7; 1_000].into()))).unwrap();
     }
-    wait_for("counting them", || metric(&address, "refused_frames") == 200);
+    wait_for("counting them", || metric(&address, "refused_frames_total") == 200);
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn a_frame_that_stops_halfway_closes_its_connection() {
     let stalled = [(); 100].map(|()| send(&address, &start_of_frame));
     put(&server, "a", "b");
     stalled.into_iter().for_each(await_close);
-    assert_eq!(metric(&address, "slow_connections"), 100);
+    assert_eq!(metric(&address, "slow_connections_total"), 100);
 }
 
 #[test]

@@ -52,7 +52,7 @@ fn concurrent_calls_with_large_results_all_complete() {
     let mut watches: Vec<_> = (0..200).map(|_| client.watch(Query::Produce(LARGE))).collect();
     assert_all_large(together(watches.iter_mut().map(|watch| watch.next())));
 
-    assert_eq!(metric(server.address().unwrap(), "slow_connections"), 0);
+    assert_eq!(metric(server.address().unwrap(), "slow_connections_total"), 0);
 }
 
 #[test]

@@ -174,7 +174,7 @@ fn a_server_acknowledges_in_time_for_a_client_with_a_shorter_link_timeout() {
     watch.next().timeout(TIMEOUT).wait().unwrap();
 
     // The client pings while it watches. If it gave up the connection, it would watch again.
-    let requests = || metric(server.address().unwrap(), "requests");
+    let requests = || metric(server.address().unwrap(), "requests_total");
     let before = requests();
     watch.next().timeout(Duration::from_secs(4)).wait().unwrap_err();
     assert_eq!(requests(), before);

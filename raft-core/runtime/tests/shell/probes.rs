@@ -110,7 +110,7 @@ fn a_stalled_disk_fails_both_probes_until_it_continues() {
 }
 
 #[test]
-fn the_metrics_have_conventional_names_and_keep_the_earlier_ones() {
+fn the_metrics_have_conventional_names() {
     let directory = tempfile::tempdir().unwrap();
     let config = Config::new().data(directory.path()).listen("127.0.0.1:0");
     let server = start(config, Queue::default()).unwrap();
@@ -126,8 +126,7 @@ fn the_metrics_have_conventional_names_and_keep_the_earlier_ones() {
     let page = server.metrics().wait().unwrap();
     let mut counters = page.lines().filter_map(|line| line.strip_suffix(" counter"));
     assert!(counters.all(|name| name.ends_with("_total")), "{page}");
-    assert!(value(&page, "entries") >= Some(10));
-    assert_eq!(value(&page, "entries"), value(&page, "entries_total"));
+    assert!(value(&page, "entries_total") >= Some(10));
     assert_eq!(value(&page, "leader_id"), Some(1));
 
     for stage in ["log_write", "commit", "apply"] {
@@ -135,7 +134,6 @@ fn the_metrics_have_conventional_names_and_keep_the_earlier_ones() {
         assert!(count >= Some(10), "{page}");
         assert_eq!(value(&page, &format!("{stage}_duration_seconds_bucket{{le=\"+Inf\"}}")), count);
     }
-    assert!(value(&get(&server, "/metrics"), "disk_microseconds").is_some());
 }
 
 #[test]

@@ -100,7 +100,7 @@ impl Cluster {
     /// Returns the name of the metric that counts syncs.
     pub(crate) const fn syncs_metric(&self) -> &'static str {
         match &self.servers {
-            Servers::Kv(_) => "kv_batches",
+            Servers::Kv(_) => "kv_batches_total",
             Servers::Etcd(_) => "etcd_disk_wal_fsync_duration_seconds_count",
         }
     }

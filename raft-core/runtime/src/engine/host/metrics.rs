@@ -6,7 +6,7 @@ use raft_core::{Instant, LogIndex, Node, NodeId, Role, Term, driver::Figure};
 
 use super::{comparison, report::Report};
 use crate::engine::{
-    metrics::{Histogram, Metric, page},
+    metrics::{Histogram, Metric},
     network::FailureKind,
 };
 
@@ -146,17 +146,7 @@ impl Meters {
     }
 
     pub(super) fn read(&self, host: &Report<'_>) -> Vec<Metric> {
-        let mut metrics = Vec::new();
-        let mut deprecated = Vec::new();
-        for Figure { name, help, grows, value } in self.figures(host) {
-            if grows {
-                metrics.push(Metric::counter(name, help, value));
-                deprecated.push(Metric::deprecated(name, value));
-            } else {
-                metrics.push(Metric::gauge(name, help, value));
-            }
-        }
-
+        let mut metrics: Vec<_> = self.figures(host).into_iter().map(Metric::from).collect();
         metrics.extend(self.cluster_metrics(host));
         metrics.extend(comparison::metrics(host.main.group.as_ref()));
         if let Some(groups) = host.groups {
@@ -167,19 +157,12 @@ impl Meters {
             let help = "When this node's certificate or its authority expires, since 1970.";
             metrics.push(Metric::gauge("certificate_expiry_timestamp_seconds", help, at));
         }
-        metrics.extend(deprecated);
         metrics
     }
 
-    /// Returns the metrics in the text format of Prometheus. `has_microseconds` adds the one
-    /// deprecated metric whose name `promtool` objects to.
-    pub(super) fn page(&self, host: &Report<'_>, has_microseconds: bool) -> String {
-        let mut metrics = self.read(host);
-        if has_microseconds {
-            let microseconds = host.resources.disk.saves.sum_ns() / 1_000;
-            metrics.push(Metric::deprecated("disk_microseconds", microseconds));
-        }
-        page(&self.prefix, &metrics)
+    /// Returns the metrics in the text format of Prometheus.
+    pub(super) fn page(&self, host: &Report<'_>) -> String {
+        self.read(host).iter().map(|metric| metric.to_text(&self.prefix)).collect()
     }
 
     fn cluster_metrics(&self, host: &Report<'_>) -> [Metric; 7] {
@@ -257,7 +240,7 @@ impl Meters {
         ])
     }
 
-    /// Returns the metrics that are single numbers, with counters under their deprecated names.
+    /// Returns the metrics that are single numbers.
     fn figures(&self, host: &Report<'_>) -> Vec<Figure> {
         let counters = &self.counters;
         let mut figures = host.main.group.figures();

@@ -227,9 +227,9 @@ impl Host {
         self.check_connection(network, connection)?;
 
         let report = self.report(now);
-        let response = request.rejection(&self.web_filter).unwrap_or_else(|| {
-            report.http_response(request.page, || self.meters.page(&report, true))
-        });
+        let response = request
+            .rejection(&self.web_filter)
+            .unwrap_or_else(|| report.http_response(request.page, || self.meters.page(&report)));
         network.send(now, connection, request.select(&response));
         Err(Failure::new(FailureKind::Ended, "the page was served"))
     }

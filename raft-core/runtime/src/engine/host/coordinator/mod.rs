@@ -170,7 +170,7 @@ impl Host {
     }
 
     pub(in crate::engine) fn metrics_page(&self, now: Instant) -> String {
-        self.meters.page(&self.report(now), false)
+        self.meters.page(&self.report(now))
     }
 
     pub(in crate::engine) const fn set_certificate_expiry(&mut self, unix_seconds: Option<u64>) {
