@@ -9,7 +9,7 @@ use crate::machine::{Gap, Position};
 /// A position in the changes of one cluster, written as `POSITION@CLUSTER`. A bare revision and the ids of
 /// earlier releases name no cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct EventId {
+pub struct EventId {
     pub(crate) position: Position,
     pub(crate) cluster: Option<ClusterId>,
 }

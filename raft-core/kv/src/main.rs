@@ -31,9 +31,6 @@ struct Arguments {
     json: bool,
     #[command(flatten)]
     group: Group,
-    /// The text of `kv watch --after`.
-    #[arg(skip)]
-    event_id: Option<String>,
 }
 
 #[derive(clap::Subcommand)]
@@ -114,43 +111,33 @@ fn report(error: &Trouble) -> u8 {
 
 /// Parses the command line, the environment and the file of settings.
 fn parse() -> Result<Arguments, Trouble> {
-    let given: Vec<OsString> = std::env::args_os().collect();
     let program = settings::without_empty_variables(Arguments::command());
-    let matches = program.clone().try_get_matches_from(&given)?;
+    let matches = program.clone().try_get_matches()?;
     let mut arguments = Arguments::from_arg_matches(&matches)?;
 
     if let Some(file) = &arguments.config {
-        let all = settings::add_from_file(file, (&program, &matches), given)?;
-        arguments = Arguments::from_arg_matches(&parse_again(program, all, file)?)?;
+        arguments = Arguments::from_arg_matches(&parse_again(program, file)?)?;
     }
     if let Command::Serve(serve) = &mut arguments.command
         && matches.value_source("servers") == Some(ValueSource::CommandLine)
     {
         serve.warn_of("--servers has no effect on a server; use --peers or --join");
     }
-
-    let after =
-        matches.subcommand_matches("watch").and_then(|watch| watch.get_raw("after")?.next());
-    arguments.event_id = after.map(|id| id.to_string_lossy().into());
     Ok(arguments)
 }
 
-/// Parses the arguments that `file` has completed, so that any mistake is in that file.
-fn parse_again(
-    program: clap::Command,
-    all: Vec<OsString>,
-    file: &Path,
-) -> Result<ArgMatches, Trouble> {
-    program.try_get_matches_from(all).map_err(|error| {
+/// Parses a valid command line with the settings in `file`, so that any mistake is in that file.
+fn parse_again(program: clap::Command, file: &Path) -> Result<ArgMatches, Trouble> {
+    settings::with_defaults_from(file, program)?.try_get_matches().map_err(|error| {
         let message = error.to_string();
         let cause = message.trim_start_matches("error: ").split("\n\n").next().unwrap_or_default();
         format!("{}: {cause}", file.display()).into()
     })
 }
 
-fn run(Arguments { command, json, group, event_id, .. }: Arguments) -> Result<ExitCode, Trouble> {
+fn run(Arguments { command, json, group, .. }: Arguments) -> Result<ExitCode, Trouble> {
     match command {
-        Command::Keys(command) => command.run(&group, json, event_id.as_deref()),
+        Command::Keys(command) => command.run(&group, json),
         Command::Admin(command) => group.administer(&command, json),
         _ if json => {
             Err("--json works with put, get, delete, cas, list, txn, watch, quota, status \

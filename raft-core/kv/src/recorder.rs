@@ -2,7 +2,11 @@
 
 use std::path::PathBuf;
 
+use raft_runtime::{Error, Recorder};
+
 use crate::settings::parse_size;
+
+const LIMIT_MEGABYTES: u64 = 256;
 
 /// The directory and the size limit of a recording.
 #[derive(Clone, Debug, clap::Args)]
@@ -10,10 +14,9 @@ pub struct Record {
     /// Record the node's inputs in this directory, for `raft-sim replay` and `raft-sim import`
     #[arg(long = "record", env = "KV_RECORD", value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// The size of the recordings to keep, in megabytes or with a unit
-    #[arg(long, env = "KV_RECORD_LIMIT", value_name = "MB", default_value_t = 256, requires = "dir",
-          value_parser = parse_megabytes)]
-    record_limit: u64,
+    /// The size of the recordings to keep, in megabytes or with a unit [default: 256]
+    #[arg(long, env = "KV_RECORD_LIMIT", value_name = "MB", value_parser = parse_megabytes)]
+    record_limit: Option<u64>,
 }
 
 fn parse_megabytes(text: &str) -> Result<u64, &'static str> {
@@ -25,8 +28,14 @@ fn parse_megabytes(text: &str) -> Result<u64, &'static str> {
 
 impl Record {
     /// Returns a recorder if the flags ask for one.
-    pub(crate) fn recorder(&self) -> raft_runtime::Result<Option<raft_runtime::Recorder>> {
-        let create = |dir| raft_runtime::Recorder::new(dir, self.record_limit << 20);
-        self.dir.as_ref().map(create).transpose()
+    pub(crate) fn recorder(&self) -> raft_runtime::Result<Option<Recorder>> {
+        // clap's `requires` ignores the settings of the file, because they are defaults.
+        match (&self.dir, self.record_limit) {
+            (None, None) => Ok(None),
+            (None, Some(_)) => Err(Error::Config("--record-limit needs --record DIR".into())),
+            (Some(dir), limit) => {
+                Recorder::new(dir, limit.unwrap_or(LIMIT_MEGABYTES) << 20).map(Some)
+            }
+        }
     }
 }

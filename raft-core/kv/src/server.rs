@@ -6,7 +6,7 @@ use std::{
     path::PathBuf,
     process::ExitCode,
     thread,
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use clap::builder::BoolishValueParser;
@@ -187,7 +187,7 @@ impl Serve {
         let is_json = self.log_format == LogFormat::Json;
         match serve(self, group) {
             Err(error) if is_json => {
-                let timestamp = humantime::format_rfc3339_micros(SystemTime::now()).to_string();
+                let timestamp = format!("{:.6}", jiff::Timestamp::now());
                 let message = error.to_string();
                 let line = json!({ "timestamp": timestamp, "level": "ERROR", "message": message });
                 let _exit_code_suffices = writeln!(io::stderr(), "{line}");

@@ -1,9 +1,9 @@
 //! The values of settings, and their file, whose fields have the names of flags.
 
-use std::{env, ffi::OsString, fs::File, io::Read, path::Path};
+use std::{collections::BTreeMap, env, fs::File, io::Read, path::Path};
 
 use bytesize::{ByteSize, ParseOptions};
-use clap::{Arg, ArgMatches, Command, parser::ValueSource};
+use clap::{Arg, Command};
 use raft_runtime::parse_duration_or_seconds;
 use toml::{Table, Value};
 
@@ -11,51 +11,45 @@ use crate::{commands::text, error::Trouble};
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Returns `arguments` with a flag added for each setting in the file that neither the command line
-/// nor the environment has set. `matches` is the result of parsing `arguments` with `program`.
+/// Makes each setting in the file the default of its flag, so that clap validates the value, and prefers the
+/// command line and the environment to it.
 ///
 /// The file may have the global flags and those of `kv serve`, which other subcommands ignore.
-pub fn add_from_file(
-    path: &Path,
-    (program, matches): (&Command, &ArgMatches),
-    mut arguments: Vec<OsString>,
-) -> Result<Vec<OsString>, Trouble> {
-    let in_file =
-        |reason: String| format!("{}: {reason}", text(path.as_os_str().as_encoded_bytes()));
+pub fn with_defaults_from(path: &Path, program: Command) -> Result<Command, Trouble> {
+    let defaults = read(path).and_then(|fields| defaults(fields, &program));
+    let defaults = defaults
+        .map_err(|reason| format!("{}: {reason}", text(path.as_os_str().as_encoded_bytes())))?;
+
+    let set_default = |flag: Arg| match flag.get_long().and_then(|name| defaults.get(name)) {
+        // clap takes only static text, and a process reads its file once.
+        Some(value) if !value.is_empty() => flag.default_value(&*value.clone().leak()),
+        _ => flag,
+    };
+    Ok(program.mut_args(set_default).mut_subcommand("serve", |serve| serve.mut_args(set_default)))
+}
+
+/// Returns the text of each field by the name of its flag.
+fn defaults(fields: Table, program: &Command) -> Result<BTreeMap<String, String>, String> {
     let of_serve = program.find_subcommand("serve").into_iter().flat_map(Command::get_arguments);
     let is_setting = |flag: &&Arg| {
         !flag.is_hide_set() && !matches!(flag.get_long(), None | Some("config" | "json"))
     };
     let flags: Vec<&Arg> = program.get_arguments().chain(of_serve).filter(is_setting).collect();
 
-    let mut seen = Vec::new();
-    for (field, value) in read(path).map_err(in_file)? {
+    let mut defaults = BTreeMap::new();
+    for (field, value) in fields {
         let name = field.replace('_', "-");
         let Some(flag) = flags.iter().find(|flag| flag.get_long() == Some(&name)) else {
             let known: Vec<&str> = flags.iter().filter_map(|flag| flag.get_long()).collect();
             let field = text(field.as_bytes());
             let known = known.join(", ");
-            return Err(
-                in_file(format!("`{field}` is not a setting; the settings are {known}")).into()
-            );
+            return Err(format!("`{field}` is not a setting; the settings are {known}"));
         };
-        if seen.contains(&name) {
-            return Err(in_file(format!("`{name}` is set twice; keep one")).into());
-        }
-        let argument = to_argument(flag, &name, value).map_err(in_file)?;
-        seen.push(name);
-
-        let scope =
-            if flag.is_global_set() { Some(matches) } else { matches.subcommand_matches("serve") };
-        let source = scope.map(|scope| scope.value_source(flag.get_id().as_str()));
-        let is_unset = matches!(source, Some(None | Some(ValueSource::DefaultValue)));
-        if is_unset && let Some(argument) = argument {
-            // Arguments at the end would belong to the command of `kv lock`.
-            let position = if flag.is_global_set() { 1 } else { arguments.len() };
-            arguments.insert(position, argument.into());
+        if defaults.insert(name.clone(), to_text(flag, &name, value)?).is_some() {
+            return Err(format!("`{name}` is set twice; keep one"));
         }
     }
-    Ok(arguments)
+    Ok(defaults)
 }
 
 /// Makes `command` treat an empty environment variable as one that is not set, as templates produce them.
@@ -77,28 +71,21 @@ fn read(path: &Path) -> Result<Table, String> {
         return Err("the file is larger than 1 MiB; check the path".into());
     }
 
-    let contents = decode(&bytes).ok_or("the file is not text; save it as UTF-8 or UTF-16")?;
+    parse_file(&bytes)
+}
+
+/// Parses TOML in UTF-8 or, after a byte-order mark, in UTF-16.
+fn parse_file(bytes: &[u8]) -> Result<Table, String> {
+    let (contents, _encoding, has_errors) = encoding_rs::UTF_8.decode(bytes);
+    // The parser's message about a zero would not name the encoding as the cause.
+    if has_errors || contents.contains('\0') {
+        return Err("the file is not text; save it as UTF-8".into());
+    }
     toml::from_str(&contents).map_err(|error| error.to_string().trim_end().to_owned())
 }
 
-/// Decodes UTF-8 or UTF-16, with or without a byte-order mark.
-fn decode(bytes: &[u8]) -> Option<String> {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let (pairs, []) = bytes.as_chunks() else { return None };
-        String::from_utf16(&pairs.iter().copied().map(unit).collect::<Vec<_>>()).ok()
-    };
-
-    // A TOML file starts with an ASCII character, and never has a zero.
-    let contents = match bytes {
-        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, ..] => utf16(u16::from_be_bytes),
-        _ => String::from_utf8(bytes.into()).ok(),
-    }?;
-    Some(contents.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
-}
-
-/// Converts a setting to a flag, or to `None` if the setting is off.
-fn to_argument(flag: &Arg, name: &str, value: Value) -> Result<Option<String>, String> {
+/// Converts a setting to the text that its environment variable would have.
+fn to_text(flag: &Arg, name: &str, value: Value) -> Result<String, String> {
     let scalar = |value: Value| match value {
         Value::String(text) => Ok(text),
         Value::Integer(number) => Ok(number.to_string()),
@@ -107,34 +94,20 @@ fn to_argument(flag: &Arg, name: &str, value: Value) -> Result<Option<String>, S
             other.type_str()
         )),
     };
+    let is_switch = name == "join" || !flag.get_action().takes_values();
+    let is_list =
+        matches!(name, "peers" | "certs" | "allow-users") || flag.get_value_delimiter().is_some();
 
-    let takes_value = flag.get_action().takes_values();
-    let may_be_bare =
-        !takes_value || flag.get_num_args().is_some_and(|count| count.min_values() == 0);
-    let switch = match value.as_str() {
-        Some(text) if may_be_bare => text.to_lowercase().parse::<bool>().ok(),
-        _ => None,
-    };
-
-    let parts: Result<Vec<String>, String> = match switch.map_or(value, Value::Boolean) {
-        Value::String(text) if text.is_empty() => return Ok(None),
-        Value::Boolean(is_on) if may_be_bare => return Ok(is_on.then(|| format!("--{name}"))),
-        _ if !takes_value => return Err(format!("`{name}` must be true or false")),
-        Value::Array(values)
-            if matches!(name, "peers" | "certs" | "allow-users")
-                || flag.get_value_delimiter().is_some() =>
-        {
-            values.into_iter().map(scalar).collect()
-        }
+    let parts: Result<Vec<String>, String> = match value {
+        Value::Boolean(is_on) if is_switch => return Ok(is_on.to_string()),
+        Value::Array(values) if is_list => values.into_iter().map(scalar).collect(),
         Value::Table(peers) if name == "peers" => peers
             .into_iter()
             .map(|(id, address)| Ok(format!("{id}={}", scalar(address)?)))
             .collect(),
-        value => scalar(value).map(|text| vec![text]),
+        value => return scalar(value),
     };
-
-    let parts = parts?;
-    Ok((!parts.is_empty()).then(|| format!("--{name}={}", parts.join(","))))
+    Ok(parts?.join(","))
 }
 
 /// Parses the usual spellings of true and false, in any letter case.
@@ -175,15 +148,19 @@ mod tests {
     #[test]
     fn every_usual_encoding_reads_the_same() {
         let plain = "data = \"Grüße\"\nid = 1\n";
-        for text in [plain.to_owned(), format!("\u{feff}{}", plain.replace('\n', "\r\n"))] {
-            let utf16 = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect();
-            for bytes in
-                [text.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
-            {
-                assert_eq!(decode(&bytes).as_deref(), Some(plain));
-            }
+        let marked = format!("\u{feff}{}", plain.replace('\n', "\r\n"));
+        let utf16 = |unit: fn(u16) -> [u8; 2]| -> Vec<u8> {
+            marked.encode_utf16().flat_map(unit).collect()
+        };
+        let [little, big] = [utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)];
+
+        let expected: Table = toml::from_str(plain).unwrap();
+        for bytes in [plain.as_bytes(), marked.as_bytes(), &little, &big] {
+            assert_eq!(parse_file(bytes).unwrap(), expected);
         }
-        assert_eq!(decode(b"\xff\xfea"), None);
+        for bytes in [&b"\xff\xfea"[..], b"data = '\xfc'", b"i\0d\0=\x001\0"] {
+            assert!(parse_file(bytes).unwrap_err().contains("save it as UTF-8"), "{bytes:?}");
+        }
     }
 
     #[test]

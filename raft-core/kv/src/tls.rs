@@ -6,6 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use jiff::Timestamp;
 use raft_core::NodeId;
 use raft_runtime::transport::{self, Certificates, Tls, Transport};
 
@@ -95,7 +96,7 @@ impl Certs {
 fn describe_expiry(expiry: Option<SystemTime>) -> String {
     let Some(at) = expiry else { return "cannot be read".into() };
     let verb = if at < SystemTime::now() { "expired" } else { "expires" };
-    format!("{verb} at {}", humantime::format_rfc3339_seconds(at))
+    format!("{verb} at {:.0}", Timestamp::try_from(at).unwrap_or(Timestamp::MAX))
 }
 
 /// Creates an authority, the identities of clients and an identity for each of `nodes` in `dir`.

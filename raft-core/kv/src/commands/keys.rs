@@ -18,7 +18,7 @@ use crate::{
     api::{Api, VALUE_BYTES_MAX, parse_ttl},
     event_id::EventId,
     json::{self, Conditions},
-    machine::{Keys, Listing, Operation, Outcome, Page, Position, Request, Transaction},
+    machine::{Keys, Listing, Operation, Outcome, Page, Request, Transaction},
     quota,
     settings::parse_size,
 };
@@ -88,7 +88,7 @@ pub enum KeyCommand {
         prefix: bool,
         /// Start with the first change after this revision or event id
         #[arg(long, value_name = "ID")]
-        after: Option<Position>,
+        after: Option<EventId>,
         /// Exit after this number of values and changes
         #[arg(long)]
         count: Option<u64>,
@@ -161,13 +161,7 @@ pub struct List {
 
 impl KeyCommand {
     /// Runs the command, and prints its result as text or as lines of JSON.
-    /// `event_id` is the whole text of a watch's `--after`, which also names the cluster.
-    pub fn run(
-        self,
-        group: &Group,
-        json: bool,
-        event_id: Option<&str>,
-    ) -> Result<ExitCode, Trouble> {
+    pub fn run(self, group: &Group, json: bool) -> Result<ExitCode, Trouble> {
         let run = Run { group, json };
         match self {
             Self::Put(put) => run.put(put, Expectation::default(), None),
@@ -186,7 +180,6 @@ impl KeyCommand {
             }
             Self::Watch { key, prefix, after, count } => {
                 let keys = if prefix { Keys::Prefix } else { Keys::One };
-                let after = event_id.map(str::parse).transpose()?.or(after.map(EventId::from));
                 run.watch(&keys(bytes_of(key)), after, count)
             }
             Self::Quota { size } => run.quota(size),

@@ -136,7 +136,14 @@ fn settings_come_from_flags_then_the_environment_then_the_file() {
         ("lisen = 'x'", "kv.toml: `lisen` is not a setting"),
         ("certs = ['a.key', 'a.crt']", "the identity file a.key:"),
         ("id = 0", "kv.toml: invalid value '0'"),
-        ("new = 'yes'", "must be true or false"),
+        ("new = 'maybe'", "kv.toml: invalid value 'maybe'"),
+        ("data = true", "`data` has the type boolean"),
+        ("no_repair = true\nno-repair = true", "`no-repair` is set twice"),
+        (
+            "id = 2\nlisten = '127.0.0.1:0'\nnew = true\njoin = true",
+            "--new cannot be used with --join",
+        ),
+        ("listen = '127.0.0.1:0'\nrecord_limit = 8", "--record-limit needs --record"),
         (&format!("id = 2\npeers = {{ 2 = '{address}' }}"), &format!("cannot listen at {address}")),
     ] {
         run(settings, None, &["serve"]).assert_reports(2, words);

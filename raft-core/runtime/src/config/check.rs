@@ -67,8 +67,7 @@ impl ClientConfig {
 fn check_timeout(name: &str, timeout: Duration) -> Result<()> {
     require!(
         (TIMEOUT_MIN..=TIMEOUT_MAX).contains(&timeout),
-        "{name} is {}: use a value from 1 ms to 365 days",
-        humantime::format_duration(timeout)
+        "{name} is {timeout:?}: use a value from 1 ms to 365 days"
     );
     Ok(())
 }
@@ -229,10 +228,8 @@ impl Config {
         check_timeout("the handshake timeout", self.handshake_timeout)?;
         require!(
             !heartbeat.is_zero() && heartbeat < election,
-            "the heartbeat interval (--heartbeat) is {}: use a value above zero and below the \
-             election timeout of {}",
-            humantime::format_duration(heartbeat),
-            humantime::format_duration(election)
+            "the heartbeat interval (--heartbeat) is {heartbeat:?}: use a value above zero and below the \
+             election timeout of {election:?}"
         );
 
         let threads = self.machine_threads.unwrap_or(1);
@@ -249,10 +246,8 @@ impl Config {
         *link_timeout = self.link_timeout.unwrap_or(derived.max(*link_timeout));
         require!(
             *link_timeout > heartbeat,
-            "the link timeout (--link-timeout) is {}, so healthy connections would be closed: use \
-             several times the heartbeat interval of {}",
-            humantime::format_duration(*link_timeout),
-            humantime::format_duration(heartbeat)
+            "the link timeout (--link-timeout) is {link_timeout:?}, so healthy connections would be \
+             closed: use several times the heartbeat interval of {heartbeat:?}"
         );
 
         require!(

@@ -1,6 +1,6 @@
 //! The command line of a server.
 
-use std::{env, ffi::OsString, path::PathBuf, time::Duration};
+use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand, error::ErrorKind};
 
@@ -175,19 +175,23 @@ impl Config {
     /// when the server starts, the server calls [`log_to_stderr`](crate::log_to_stderr).
     ///
     /// # Errors
-    /// Returns an error if a flag is unknown or malformed, or if the identity file is unusable.
+    /// Returns an error if the subcommand is unknown, so that the program can handle it, or if the flags
+    /// cannot be applied, for example because the identity file is unusable.
     ///
-    /// If the subcommand is one for a running cluster, this function instead prints the
-    /// error and exits with code 2. An error from `main` would give code 1, which means the result "no".
+    /// For an unknown or malformed flag, and for any failure of a command for a running cluster, this
+    /// function instead prints the error and exits with code 2. An error from `main` would give code 1,
+    /// which means the result "no".
     pub fn from_args() -> Result<Self> {
-        let config = match command_with_subcommands().try_get_matches() {
-            Ok(matches) => Self::from_process_matches(&matches),
-            Err(error) if error.kind() == ErrorKind::DisplayHelp => error.exit(),
-            Err(error) => Err(usage_error(&error)),
+        let matches = match command_with_subcommands().try_get_matches() {
+            Ok(matches) => matches,
+            Err(error) if error.kind() == ErrorKind::InvalidSubcommand => {
+                return Err(usage_error(&error));
+            }
+            Err(error) => error.exit(),
         };
 
-        match config {
-            Err(error) if has_client_command() => super::exit(Err(error)),
+        match Self::from_process_matches(&matches) {
+            Err(error) if has_client_command(&matches) => super::exit(Err(error)),
             result => result,
         }
     }
@@ -204,7 +208,8 @@ impl Config {
     /// `["--id", "1", "--data", "n1"]`. It prints nothing and installs no subscriber.
     ///
     /// # Errors
-    /// Returns an error in the same cases as [`Config::from_args`], and for `--help`.
+    /// Returns an error if a flag is unknown or malformed, if the identity file is unusable, and for
+    /// `--help`.
     pub fn from_arg_list(arguments: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Self> {
         let arguments = arguments.into_iter().map(Into::<OsString>::into);
         let matches = command().no_binary_name(true).try_get_matches_from(arguments);
@@ -239,35 +244,12 @@ fn command_with_subcommands() -> Command {
     Task::augment_subcommands(with_client).about(ABOUT).long_about(None)
 }
 
-/// Returns whether the command line names a command for a running cluster. clap cannot report that for
-/// an invalid line, because it stops at the first bad flag.
-fn has_client_command() -> bool {
-    let names = argument_names();
-    let has = |name: &str| names.iter().any(|given| given == name);
-
-    let is_online_backup = has("backup") && has("--servers") && !has("--data");
-    is_online_backup || names.iter().any(|name| ClientCommand::has_subcommand(name))
-}
-
-/// Returns the arguments of this process without the values of a server's flags.
-fn argument_names() -> Vec<String> {
-    let server = command();
-    let takes_value = |name: &str| {
-        server
-            .get_arguments()
-            .any(|flag| flag.get_long() == Some(name) && flag.get_action().takes_values())
-    };
-
-    let mut names = Vec::new();
-    let mut is_value = false;
-    for argument in env::args_os().skip(1) {
-        let argument = argument.to_string_lossy();
-        if !is_value {
-            names.extend(argument.split('=').next().map(str::to_owned));
-        }
-        is_value = argument.strip_prefix("--").is_some_and(takes_value);
+/// Returns whether the subcommand is one for a running cluster.
+fn has_client_command(matches: &ArgMatches) -> bool {
+    match matches.subcommand_name() {
+        Some("backup") => matches.contains_id("servers") && !matches.contains_id("data"),
+        name => name.is_some_and(ClientCommand::has_subcommand),
     }
-    names
 }
 
 fn parse<T: FromArgMatches>(matches: &ArgMatches) -> Result<T> {

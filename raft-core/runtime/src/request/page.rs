@@ -5,6 +5,15 @@ use crate::Health;
 
 const END_OF_HEAD: &str = "\r\n\r\n";
 const HEADERS_MAX: usize = 100;
+const HEAD_BYTES_MAX: usize = 64 << 10;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BadRequest {
+    #[error("an HTTP request is too long")]
+    TooLong,
+    #[error("an HTTP request is malformed: {0}")]
+    Malformed(#[from] httparse::Error),
+}
 
 pub(crate) struct Request {
     /// `None` for an unknown path.
@@ -14,12 +23,13 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    /// Parses the head of a request. Returns `None` if the head is incomplete.
-    pub(crate) fn parse(head: &[u8]) -> Result<Option<Self>, httparse::Error> {
+    /// Parses the head of a request. Returns `None` until the whole head has arrived, because closing a
+    /// socket with unread bytes would reset it and lose the response.
+    pub(crate) fn parse(head: &[u8]) -> Result<Option<Self>, BadRequest> {
         let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
         let mut request = httparse::Request::new(&mut headers);
         if request.parse(head)?.is_partial() {
-            return Ok(None);
+            return if head.len() > HEAD_BYTES_MAX { Err(BadRequest::TooLong) } else { Ok(None) };
         }
 
         let headers = request.headers.iter();

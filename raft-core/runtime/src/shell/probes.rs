@@ -24,7 +24,6 @@ use crate::{
 /// The most open connections. A further one closes the oldest, so idle ones cannot lock a probe out.
 const CONNECTIONS_MAX: usize = 16;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
-const REQUEST_BYTES_MAX: u64 = 16 << 10;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// The bound port.
@@ -101,9 +100,7 @@ async fn respond(
 }
 
 async fn read_request(socket: &mut TcpStream) -> io::Result<Request> {
-    let mut socket = socket.take(REQUEST_BYTES_MAX);
     let mut head = Vec::new();
-
     while socket.read_buf(&mut head).await? > 0 {
         if let Some(request) = Request::parse(&head).map_err(io::Error::other)? {
             return Ok(request);

@@ -64,7 +64,7 @@ fn mistakes_in_code_are_explained() {
     for (config, expected) in [
         (single().id(1).peers(many), "at most 9 voters"),
         (single().frame_bytes_max(10), "from 4 KiB"),
-        (single().call_timeout(Duration::ZERO), "the call timeout is 0s"),
+        (single().call_timeout(Duration::ZERO), "the call timeout is 0ns"),
         (single().election_timeout(Duration::MAX), "to 365 days"),
         (single().metrics_prefix("my-app"), "use letters"),
         (single().options(|options| options.priority = 11), "options of the node are invalid"),

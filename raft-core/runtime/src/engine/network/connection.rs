@@ -25,7 +25,7 @@ const STALL_NS: u64 = 10 * SECOND_NS;
 /// The time after which an unused connection is closed.
 const IDLE_NS: u64 = 600 * SECOND_NS;
 const IDLE: &str = "the connection was idle";
-/// The size limit of a handshake or an HTTP request, whose sender is not known yet.
+/// The size limit of a handshake, whose sender is not known yet.
 const HANDSHAKE_BYTES_MAX: usize = 64 << 10;
 /// The size from which an incomplete frame shows that a transfer is in progress.
 const TRANSFER_BYTES: usize = 4 << 10;
@@ -316,7 +316,8 @@ impl Connection {
             if self.is_accepted
                 && (self.input.starts_with(b"GET ") || self.input.starts_with(b"HEAD "))
             {
-                return self.http_request();
+                let request = page::Request::parse(&self.input).map_err(Failure::garbage)?;
+                return Ok(request.map(Incoming::Http));
             } else if self.has_met_tls() {
                 return Err(Failure::garbage(
                     "the other side uses TLS; pass a certificate with --certs",
@@ -419,18 +420,6 @@ impl Connection {
 
         let end = HEADER_BYTES + length;
         Ok((self.input.len() >= end).then(|| self.input.split_to(end)))
-    }
-
-    /// Waits for the whole head of the request, because closing a socket with unread bytes would
-    /// reset it and lose the response.
-    fn http_request(&self) -> Result<Option<Incoming>, Failure> {
-        match page::Request::parse(&self.input) {
-            Ok(None) if self.input.len() > HANDSHAKE_BYTES_MAX => {
-                Err(Failure::garbage("an HTTP request is too long"))
-            }
-            Ok(request) => Ok(request.map(Incoming::Http)),
-            Err(error) => Err(Failure::garbage(format!("an HTTP request is malformed: {error}"))),
-        }
     }
 
     /// Returns when the connection is to be closed unless something happens, and why.

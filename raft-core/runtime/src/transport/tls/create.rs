@@ -7,7 +7,6 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use base64::{Engine, prelude::BASE64_STANDARD};
 use raft_core::NodeId;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -117,7 +116,7 @@ impl Certificates {
 
         let path = self.directory.join(CA_FILE);
         if !path.exists() {
-            write_secret(&path, &to_pem(&authority.own), false)?;
+            write_secret(&path, &pem::encode_certificate(&authority.own), false)?;
             written.push(path);
         }
         Ok(written)
@@ -287,15 +286,12 @@ fn new_identity(
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
 
     let key = KeyPair::generate()?;
-    let file = own.signed_by(&key, &issuer)?.pem() + &to_pem(&authority.own) + &key.serialize_pem();
+    let file = own.signed_by(&key, &issuer)?.pem()
+        + &pem::encode_certificate(&authority.own)
+        + &key.serialize_pem();
     // This fails if the authority was created by another tool and has another name.
     Keys::parse(&file)?;
     Ok(file)
-}
-
-fn to_pem(certificate: &[u8]) -> String {
-    let lines: Vec<_> = certificate.chunks(48).map(|line| BASE64_STANDARD.encode(line)).collect();
-    format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
 }
 
 /// Writes a file that only its owner can read, or with the permissions of the file that it replaces.

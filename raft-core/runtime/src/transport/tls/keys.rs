@@ -5,6 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use jiff::Timestamp;
 use tokio_rustls::rustls::{
     self, CertificateError, ClientConfig, ClientConnection, RootCertStore, ServerConfig,
     ServerConnection,
@@ -135,8 +136,9 @@ fn expiry(own: &CertificateDer<'_>, others: &[CertificateDer<'static>]) -> Syste
     SystemTime::UNIX_EPOCH + ends.min().unwrap_or_default()
 }
 
-pub(super) fn date(time: SystemTime) -> impl std::fmt::Display {
-    humantime::format_rfc3339_seconds(time)
+/// A certificate that never expires ends a day after the last `Timestamp`.
+pub(super) fn date(time: SystemTime) -> String {
+    format!("{:.0}", Timestamp::try_from(time).unwrap_or(Timestamp::MAX))
 }
 
 /// Describes why a certificate was rejected, because rustls prints many causes as debug text.

@@ -109,14 +109,6 @@ impl Tls {
         x509::holder(&CertificateDer::from(certificate))
     }
 
-    /// Returns the configurations of `rustls`, for the blocking sockets of `raft-kv`. This method is
-    /// not part of the stable interface.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn rustls_configs(&self) -> (Arc<ClientConfig>, Arc<ServerConfig>) {
-        (Arc::clone(&self.0.keys().client), self.server_config())
-    }
-
     fn parse(name: &str, text: &str) -> Result<Self> {
         Ok(Self(Current::new(Keys::parse(text).map_err(|problem| unusable(name, &problem))?)))
     }

@@ -1,5 +1,6 @@
-//! Reads PEM text with a private key and its certificates.
+//! PEM text with a private key and its certificates.
 
+use pem::{EncodeConfig, LineEnding, Pem};
 use tokio_rustls::rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     sign::CertifiedKey,
@@ -14,15 +15,15 @@ pub(super) struct Contents {
     pub(super) others: Vec<CertificateDer<'static>>,
 }
 
-/// Decodes a file as UTF-8 or, after the byte-order mark that Windows PowerShell writes, as UTF-16.
+/// Decodes a file as UTF-8 or, after a byte-order mark such as Windows PowerShell writes, as UTF-16.
 pub(super) fn decode(file: &[u8]) -> String {
-    match file.strip_prefix(b"\xff\xfe") {
-        Some(rest) => {
-            let units = rest.as_chunks().0.iter().map(|unit| u16::from_le_bytes(*unit));
-            String::from_utf16_lossy(&units.collect::<Vec<_>>())
-        }
-        None => String::from_utf8_lossy(file).into_owned(),
-    }
+    let (text, _encoding, _has_errors) = encoding_rs::UTF_8.decode(file);
+    text.into_owned()
+}
+
+pub(super) fn encode_certificate(certificate: &[u8]) -> String {
+    let config = EncodeConfig::new().set_line_ending(LineEnding::LF);
+    pem::encode_config(&Pem::new("CERTIFICATE", certificate), config)
 }
 
 /// Parses the sections of PEM text, which may be in any order.

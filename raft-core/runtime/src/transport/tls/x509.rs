@@ -5,7 +5,7 @@ use std::{net::IpAddr, time::Duration};
 use raft_core::NodeId;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
-use yasna::{ASN1Result, BERReader, Tag, models::TaggedDerValue, tags::TAG_UTCTIME};
+use x509_parser::{extensions::GeneralName, parse_x509_certificate, time::ASN1Time};
 
 use crate::{Access, Identity};
 
@@ -19,16 +19,12 @@ pub(super) const CLIENT_ROLE: &str = "client.role.kv";
 /// the time of issue in milliseconds since 1970; the default is the start of the validity.
 pub(super) const NODE_ROLE: &str = "node.role.kv";
 
-const SUBJECT_ALTERNATIVE_NAME: [u64; 4] = [2, 5, 29, 17];
-/// The context tags of the alternative names (RFC 5280, 4.2.1.6).
-const DNS_NAME_TAG: u64 = 2;
-const IP_ADDRESS_TAG: u64 = 7;
-
 pub(super) fn name_of(node: NodeId) -> String {
     format!("n{}{DOMAIN}", node.0)
 }
 
-/// Returns who the holder of a verified certificate is, and what the holder may do.
+/// Returns who the holder of a verified certificate is, and what the holder may do. The names come from
+/// the parser that has verified the certificate, so that no other parser can read them differently.
 pub(super) fn holder(certificate: &CertificateDer<'_>) -> (Identity, Access) {
     let parsed = EndEntityCert::try_from(certificate);
     let names = parsed.iter().flat_map(|parsed| parsed.valid_dns_names());
@@ -70,59 +66,24 @@ pub(super) fn expiry(certificate: &[u8]) -> Option<Duration> {
 }
 
 fn validity(certificate: &[u8]) -> Option<(Duration, Duration)> {
-    let time = |reader: BERReader<'_, '_>| -> ASN1Result<Duration> {
-        let seconds = match reader.lookahead_tag()? {
-            TAG_UTCTIME => reader.read_utctime()?.datetime().unix_timestamp(),
-            _ => reader.read_generalized_time()?.datetime().unix_timestamp(),
-        };
-        Ok(Duration::from_secs(seconds.try_into().unwrap_or(0)))
-    };
-
-    let fields = signed_fields(certificate)?;
-    // The version, the serial number, the algorithm and the issuer come first (RFC 5280, 4.1).
-    let both = yasna::parse_der(fields.get(4)?, |reader| {
-        reader.read_sequence(|times| Ok((time(times.next())?, time(times.next())?)))
-    });
-    both.ok()
+    let since_1970 = |time: ASN1Time| Duration::from_secs(time.timestamp().try_into().unwrap_or(0));
+    let (_, parsed) = parse_x509_certificate(certificate).ok()?;
+    let validity = parsed.validity();
+    Some((since_1970(validity.not_before), since_1970(validity.not_after)))
 }
 
 /// Returns the host names and IP addresses that a certificate has in addition to the runtime's names.
 pub(super) fn hosts(certificate: &[u8]) -> Vec<String> {
-    let host = |name: TaggedDerValue| match name.tag() {
-        tag if tag == Tag::context(DNS_NAME_TAG) => String::from_utf8(name.value().to_vec()).ok(),
-        tag if tag == Tag::context(IP_ADDRESS_TAG) => {
-            let v4 = <[u8; 4]>::try_from(name.value()).map(IpAddr::from);
-            let ip = v4.or_else(|_| <[u8; 16]>::try_from(name.value()).map(IpAddr::from));
-            Some(ip.ok()?.to_string())
-        }
+    let Ok((_, parsed)) = parse_x509_certificate(certificate) else { return Vec::new() };
+    let Ok(Some(names)) = parsed.subject_alternative_name() else { return Vec::new() };
+    names.value.general_names.iter().filter_map(host).collect()
+}
+
+fn host(name: &GeneralName<'_>) -> Option<String> {
+    match *name {
+        GeneralName::DNSName(name) if !name.ends_with(DOMAIN) => Some(name.into()),
+        GeneralName::IPAddress(&[a, b, c, d]) => Some(IpAddr::from([a, b, c, d]).to_string()),
+        GeneralName::IPAddress(v6) => Some(IpAddr::from(*v6.as_array::<16>()?).to_string()),
         _ => None,
-    };
-
-    let names = alternative_names(certificate).unwrap_or_default().into_iter();
-    names.filter_map(host).filter(|name| !name.ends_with(DOMAIN)).collect()
-}
-
-fn alternative_names(certificate: &[u8]) -> Option<Vec<TaggedDerValue>> {
-    let extensions = signed_fields(certificate)?.pop()?;
-    let extensions = yasna::parse_der(&extensions, |reader| reader.read_tagged_der()).ok()?;
-
-    let is_wanted = |extension: &Vec<Vec<u8>>| {
-        let id =
-            extension.first().and_then(|id| yasna::parse_der(id, |reader| reader.read_oid()).ok());
-        id.is_some_and(|id| *id.components() == SUBJECT_ALTERNATIVE_NAME)
-    };
-    let extension =
-        items(extensions.value())?.iter().filter_map(|item| items(item)).find(is_wanted)?;
-    let names = yasna::parse_der(extension.last()?, |reader| reader.read_bytes()).ok()?;
-    yasna::parse_der(&names, |reader| reader.collect_sequence_of(|name| name.read_tagged_der()))
-        .ok()
-}
-
-fn signed_fields(certificate: &[u8]) -> Option<Vec<Vec<u8>>> {
-    items(items(certificate)?.first()?)
-}
-
-/// Splits an encoded sequence into its encoded items.
-fn items(sequence: &[u8]) -> Option<Vec<Vec<u8>>> {
-    yasna::parse_der(sequence, |reader| reader.collect_sequence_of(|item| item.read_der())).ok()
+    }
 }
