@@ -1,7 +1,7 @@
 //! Metrics as plain data, and the text format of Prometheus.
 //!
-//! `prometheus-client` writes only OpenMetrics, which has another content type and does not allow a
-//! program to append its own metrics to the page.
+//! The `metrics` facade needs these samples anyway, and passing them to `prometheus-client` would take more
+//! code than writing their text.
 
 use std::fmt::Write;
 
@@ -72,6 +72,7 @@ impl Histogram {
         self.counts.iter().sum()
     }
 
+    #[cfg(test)]
     pub(super) const fn sum_ns(&self) -> u64 {
         self.sum_ns
     }

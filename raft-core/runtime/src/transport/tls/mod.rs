@@ -24,7 +24,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::{
     TlsAcceptor, TlsConnector, TlsStream,
     rustls::{
-        self, AlertDescription, ClientConfig, ServerConfig,
+        self, AlertDescription, ServerConfig,
         crypto::CryptoProvider,
         pki_types::{CertificateDer, ServerName},
     },
