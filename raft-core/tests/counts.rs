@@ -1,7 +1,6 @@
 //! Counts the messages, bytes, writes, allocations and memory that a committed entry costs.
 //!
 //! Unlike timings, these counts do not depend on the hardware, so most tests assert exact values.
-//! This is a separate test binary because it installs a counting allocator.
 
 #[path = "../benches/peers/cell.rs"]
 #[expect(dead_code, reason = "the bench uses more of it")]

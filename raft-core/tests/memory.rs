@@ -3,8 +3,7 @@
 //!
 //! The tests measure allocations instead of the queue lengths in the status, so they also catch
 //! collections that the status does not report. Most scenarios run for thousands of rounds and then
-//! for four times as many, and the peak must not grow. This is a separate test binary because it
-//! installs a counting allocator.
+//! for four times as many, and the peak must not grow.
 
 use allocation_counter::measure;
 use bytes::Bytes;

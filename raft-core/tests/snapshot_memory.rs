@@ -1,6 +1,4 @@
 //! The memory that the key-value state machine needs to write and to load a snapshot.
-//!
-//! This is a separate test binary because it installs a counting allocator.
 
 use allocation_counter::measure;
 use bytes::Bytes;

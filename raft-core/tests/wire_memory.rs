@@ -1,5 +1,4 @@
-//! Tests the memory bounds of decoding. This is a separate test binary because it installs a
-//! counting allocator.
+//! Tests the memory bounds of decoding.
 //!
 //! `docs/reference/wire.md` specifies the bounds: at most 32 times the frame size plus 1 KiB, one
 //! allocation for payloads of similar size, and none before the checksum is verified.

@@ -312,7 +312,7 @@ fn table(state: State) -> String {
 
 const PREFACE: &str = "\
 What a server n1 in each state does with each kind of message from n2, by term. Written by
-raft-core/tests/it/replication/matrix.rs; accept a change: cargo bless -p raft-core --test it matrix
+raft-core/tests/it/replication/matrix.rs; accept a change: cargo bless -p raft-core-tests matrix
 Its term is 5, its log has terms 1 1 3 (and 5 where a leader's entry follows), written term/index.
 
 ";
@@ -321,7 +321,7 @@ Its term is 5, its log has terms 1 1 3 (and 5 where a leader's entry follows), w
 fn every_state_handles_every_message_as_the_table_specifies() {
     let tables: Vec<String> = State::ALL.into_iter().map(table).collect();
     let text = format!("{PREFACE}{}", tables.join("\n"));
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("testdata/matrix/messages.table");
+    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../testdata/matrix/messages.table");
 
     if std::env::var_os("UPDATE_EXPECT").is_some_and(|value| value == "1") {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -332,8 +332,8 @@ fn every_state_handles_every_message_as_the_table_specifies() {
     let differs = known.lines().zip(text.lines()).find(|(old, new)| old != new);
     assert!(
         known == text,
-        "the table is out of date, first here: {differs:?}\naccept: cargo bless -p raft-core \
-         --test it matrix"
+        "the table is out of date, first here: {differs:?}\naccept: cargo bless -p \
+         raft-core-tests matrix"
     );
 }
 

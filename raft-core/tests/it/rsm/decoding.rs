@@ -12,7 +12,7 @@ use raft_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::rsm::servers::Cluster;
+use crate::rsm::{servers::Cluster, stack::with_large_stack};
 
 const TAG: Tag = Tag { call: CallId(1), attempt: 1 };
 
@@ -56,17 +56,29 @@ impl Machine for Chain {
 
 #[test]
 fn a_deeply_nested_command_is_rejected_before_it_enters_the_log() {
-    let mut cluster = Cluster::<Serde<Chain>>::new();
-    let write = |depth| Request::Write(Write::Run(Chain::of_depth(depth)));
-    assert_eq!(cluster.ask(write(256)), Answer::Written(Response::Reply(())));
+    with_large_stack(|| {
+        let mut cluster = Cluster::<Serde<Chain>>::new();
+        let write = |depth| Request::Write(Write::Run(Chain::of_depth(depth)));
+        assert_eq!(cluster.ask(write(256)), Answer::Written(Response::Reply(())));
 
-    let last = cluster.host(1).server.node().last();
-    assert_eq!(cluster.ask(write(257)), Answer::Never(Never::Unwritable));
-    assert_eq!(cluster.host(1).server.node().last(), last);
+        let last = cluster.host(1).server.node().last();
+        assert_eq!(cluster.ask(write(257)), Answer::Never(Never::Unwritable));
+        assert_eq!(cluster.host(1).server.node().last(), last);
+    });
 }
 
 #[test]
-fn no_decoder_overflows_the_stack() {
+fn every_decoder_rejects_excessive_nesting() {
+    with_large_stack(decode_deep_values);
+}
+
+#[test]
+#[ignore = "needs an optimised build; .ci/nightly/campaigns runs it"]
+fn no_decoder_overflows_the_default_stack() {
+    decode_deep_values();
+}
+
+fn decode_deep_values() {
     let deep = encoded(200_000);
     let read = |bytes: &Bytes| Serde::<Chain>::read_command(&mut Reader::new(bytes));
     assert!(read(&deep).is_err());
@@ -84,24 +96,26 @@ fn no_decoder_overflows_the_stack() {
 
 #[test]
 fn a_response_that_does_not_fit_never_denies_that_a_write_was_applied() {
-    type ChainFrame = Frame<(), (), Chain, Chain>;
-    let round_trip = |answer: Answer<Chain, Chain>, max| {
-        let bytes = ChainFrame::Answer(TAG, answer.into()).encode(max).unwrap();
-        match ChainFrame::cut(&mut BytesMut::from(&bytes[..]), max) {
-            Ok(Some(Frame::Answer(TAG, answer))) => *answer,
-            other => panic!("{other:?}"),
+    with_large_stack(|| {
+        type ChainFrame = Frame<(), (), Chain, Chain>;
+        let round_trip = |answer: Answer<Chain, Chain>, max| {
+            let bytes = ChainFrame::Answer(TAG, answer.into()).encode(max).unwrap();
+            match ChainFrame::cut(&mut BytesMut::from(&bytes[..]), max) {
+                Ok(Some(Frame::Answer(TAG, answer))) => *answer,
+                other => panic!("{other:?}"),
+            }
+        };
+
+        for (depth, max) in [(100, 50), (1_100, 2_000)] {
+            let reply = Answer::Written(Response::Reply(Chain::of_depth(depth)));
+            assert_eq!(round_trip(reply, max), Answer::Written(Response::ReplyLost { digest: 0 }));
         }
-    };
 
-    for (depth, max) in [(100, 50), (1_100, 2_000)] {
-        let reply = Answer::Written(Response::Reply(Chain::of_depth(depth)));
-        assert_eq!(round_trip(reply, max), Answer::Written(Response::ReplyLost { digest: 0 }));
-    }
-
-    let deep = || Answer::Read { answer: Chain::of_depth(1_000), index: LogIndex(1) };
-    assert_eq!(round_trip(deep(), 2_000), deep());
-    let read = Answer::Read { answer: Chain::of_depth(100), index: LogIndex(1) };
-    assert_eq!(round_trip(read, 50), Answer::Never(Never::TooLarge { max: 50 }));
+        let deep = || Answer::Read { answer: Chain::of_depth(1_000), index: LogIndex(1) };
+        assert_eq!(round_trip(deep(), 2_000), deep());
+        let read = Answer::Read { answer: Chain::of_depth(100), index: LogIndex(1) };
+        assert_eq!(round_trip(read, 50), Answer::Never(Never::TooLarge { max: 50 }));
+    });
 }
 
 #[test]

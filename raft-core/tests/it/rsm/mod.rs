@@ -25,6 +25,7 @@ pub(crate) mod session_client;
 pub(crate) mod session_expiry;
 pub(crate) mod sessionless_client;
 pub(crate) mod sessions;
+pub(crate) mod stack;
 pub(crate) mod stored_data;
 pub(crate) mod streams;
 pub(crate) mod timers;

@@ -11,7 +11,7 @@ use raft_core::{
     wire::{CursorError, RecordError, decode_entry, encode_entry},
 };
 
-use crate::rsm::servers::Cluster;
+use crate::rsm::{servers::Cluster, stack::with_large_stack};
 
 /// A linked list that grows by one node with each command.
 #[derive(Default)]
@@ -43,13 +43,15 @@ impl Machine for List {
 
 #[test]
 fn a_deeply_nested_state_that_was_written_can_be_restored() {
-    let mut list = Plain(List::default());
-    (0..1_100).for_each(|_| list.apply(&Applying::default(), ()));
-    let state = list.capture().unwrap().next().unwrap();
+    with_large_stack(|| {
+        let mut list = Plain(List::default());
+        (0..1_100).for_each(|_| list.apply(&Applying::default(), ()));
+        let state = list.capture().unwrap().next().unwrap();
 
-    let mut restored = Plain(List::default());
-    assert_eq!(restored.restore(1, state.clone()), Ok(()));
-    assert_eq!(restored.0.to_bytes(), state);
+        let mut restored = Plain(List::default());
+        assert_eq!(restored.restore(1, state.clone()), Ok(()));
+        assert_eq!(restored.0.to_bytes(), state);
+    });
 }
 
 fn record(payload: &[u8]) -> Vec<u8> {

@@ -21,7 +21,7 @@ use raft_core::{
 const RECORD_HEADER_BYTES: usize = 16;
 
 fn directory() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("testdata/wire")
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../testdata/wire")
 }
 
 fn at(term: u64, index: u64) -> LogPosition {
@@ -529,7 +529,7 @@ fn golden_bytes_stay_as_they_are() {
         assert_eq!(
             &found, text,
             "{name}: a released format never changes; a new one is a new version.\naccept: \
-             cargo bless -p raft-core --test it wire::golden"
+             cargo bless -p raft-core-tests --test it wire::golden"
         );
     }
 
