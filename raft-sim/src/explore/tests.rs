@@ -73,18 +73,23 @@ fn every_bound_adds_states() {
 
 /// The rules read only records, so merging hides no violation if it hides no record. `Merge::Equal`
 /// also fails if two states with equal digests respond differently to an event.
+fn assert_merging_hides_nothing(bounds: Bounds) {
+    let [merged, full] = [Merge::Digest, Merge::Equal].map(|merge| complete(bounds, merge));
+    assert!(merged.size().states < full.size().states, "nothing was merged in {bounds:?}");
+    // Both searches are breadth-first, so they also meet the records in the same order.
+    assert!(records(&merged) == records(&full), "{bounds:?}");
+}
+
 #[test]
 fn merging_by_digest_hides_nothing() {
-    for bounds in [
-        bounds(3, 2),
-        Bounds { entries: 1, crashes: 1, stalls: 1, ..bounds(2, 2) },
-        Bounds { heartbeats: 1, lost: 1, duplicated: 1, ..bounds(2, 2) },
-    ] {
-        let [merged, full] = [Merge::Digest, Merge::Equal].map(|merge| complete(bounds, merge));
-        assert!(merged.size().states < full.size().states, "nothing was merged in {bounds:?}");
-        // Both searches are breadth-first, so they also meet the records in the same order.
-        assert!(records(&merged) == records(&full), "{bounds:?}");
-    }
+    assert_merging_hides_nothing(Bounds { entries: 1, crashes: 1, stalls: 1, ..bounds(2, 2) });
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn merging_by_digest_hides_nothing_with_three_nodes_or_network_faults() {
+    assert_merging_hides_nothing(bounds(3, 2));
+    assert_merging_hides_nothing(Bounds { heartbeats: 1, lost: 1, duplicated: 1, ..bounds(2, 2) });
 }
 
 #[test]

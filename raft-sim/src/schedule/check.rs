@@ -436,8 +436,18 @@ mod tests {
 
     #[test]
     fn generated_schedules_are_valid() {
+        assert_generated_schedules_are_valid(40);
+    }
+
+    #[test]
+    #[ignore = "slow; .ci/nightly/campaigns runs it"]
+    fn many_generated_schedules_are_valid() {
+        assert_generated_schedules_are_valid(300);
+    }
+
+    fn assert_generated_schedules_are_valid(seeds: u64) {
         for profile in ["smoke", "default"] {
-            for seed in 0..300 {
+            for seed in 0..seeds {
                 let schedule = swarm::schedule(swarm::plan(profile, seed).unwrap(), seed, "x");
                 assert_eq!(schedule.check(), Ok(()), "{profile} {seed}");
             }
@@ -446,7 +456,18 @@ mod tests {
 
     #[test]
     fn the_most_extreme_plan_still_makes_a_schedule() {
-        for seed in 0..40 {
+        // These seeds have opposite bits, so each extreme occurs once.
+        assert_extreme_plans_are_valid([0b00001, 0b11110]);
+    }
+
+    #[test]
+    #[ignore = "slow; .ci/nightly/campaigns runs it"]
+    fn every_combination_of_extremes_makes_a_schedule() {
+        assert_extreme_plans_are_valid(0..40);
+    }
+
+    fn assert_extreme_plans_are_valid(seeds: impl IntoIterator<Item = u64>) {
+        for seed in seeds {
             let choice = AxisChoice { only: Axis::ALL.to_vec(), without: Vec::new() };
             let mut plan = swarm::plan_with("smoke", seed, &choice).unwrap();
             // Each bit of the seed selects an extreme for one duration, so all combinations occur.

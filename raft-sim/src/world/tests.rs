@@ -66,7 +66,17 @@ fn calm_runs_are_clean() {
 
 #[test]
 fn faulty_runs_are_clean() {
-    for seed in 0..200 {
+    assert_naive_is_clean(15);
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn many_faulty_runs_are_clean() {
+    assert_naive_is_clean(200);
+}
+
+fn assert_naive_is_clean(seeds: u64) {
+    for seed in 0..seeds {
         let schedule = generate("default", seed);
         let outcome = naive().run(&schedule, &RunOptions::default());
         assert_clean(seed, &outcome);
@@ -248,10 +258,20 @@ fn a_run_is_a_function_of_its_schedule() {
     }
 }
 
-/// Runs `raft-core` under the default fault profile.
 #[test]
 fn faulty_runs_of_the_core_are_clean() {
-    for seed in 0..300 {
+    assert_core_is_clean(20);
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn many_faulty_runs_of_the_core_are_clean() {
+    assert_core_is_clean(300);
+}
+
+/// Runs `raft-core` under the default fault profile.
+fn assert_core_is_clean(seeds: u64) {
+    for seed in 0..seeds {
         let plan = swarm::plan("default", seed).unwrap();
         let schedule = swarm::schedule(plan, seed, "core");
         let outcome = run_core(&schedule);

@@ -73,11 +73,21 @@ fn the_report_has_every_field_that_figures_are_taken_from() {
 
 #[test]
 fn the_number_of_jobs_changes_nothing_but_the_time() {
+    assert_same_report_with_any_jobs(6);
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn the_number_of_jobs_changes_nothing_in_a_longer_campaign() {
+    assert_same_report_with_any_jobs(30);
+}
+
+fn assert_same_report_with_any_jobs(runs: u64) {
     for system in ["naive", BUGGY] {
         let reports = [1, 2].map(|jobs| {
             let dir = tempfile::tempdir().unwrap();
             let args =
-                format!("fuzz --system {system} --runs 30 --out out --json --quiet -j {jobs}");
+                format!("fuzz --system {system} --runs {runs} --out out --json --quiet -j {jobs}");
             let mut report = run(dir.path(), &args).json();
             let fields = report.as_object_mut().unwrap();
             for clock in ["wall_s", "events_per_s", "runs_per_s"] {

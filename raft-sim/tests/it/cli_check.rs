@@ -326,6 +326,7 @@ fn a_budget_that_is_too_small_ends_in_unknown_and_code_3() {
 }
 
 #[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn the_comparison_with_the_reference_checker_reports_its_counts() {
     let dir = tempfile::tempdir().unwrap();
     let ran = run(dir.path(), "check --twin 110000 --json --quiet");
@@ -336,7 +337,11 @@ fn the_comparison_with_the_reference_checker_reports_its_counts() {
     assert_eq!(at(&value, "/subjects/queue/histories"), 10_000);
     assert!(count_at(&value, "/all/illegal") > 33_000, "{value}");
     assert!(count_at(&value, "/all/unknown") > 22_000, "{value}");
+}
 
+#[test]
+fn a_comparison_without_histories_or_with_a_file_does_not_pass() {
+    let dir = tempfile::tempdir().unwrap();
     assert_eq!(run(dir.path(), "check --twin 0 --quiet").code, Some(4));
     assert_eq!(run(dir.path(), "check --twin 5 file").code, Some(2));
 }

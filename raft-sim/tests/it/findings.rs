@@ -38,6 +38,7 @@ fn causes(bug: Bug, wanted: u64) -> BTreeMap<String, u64> {
 }
 
 #[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn failures_to_recover_get_a_fingerprint_for_each_cause() {
     let most_common = |counts: &BTreeMap<String, u64>| {
         let (fingerprint, count) = counts.iter().max_by_key(|(_, count)| **count).unwrap();

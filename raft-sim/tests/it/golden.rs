@@ -75,7 +75,7 @@ fn stored_traces_of_the_core_replay_to_their_digest() {
 }
 
 #[test]
-#[ignore = "takes minutes; .ci/nightly/corpus runs it, and .ci/simulate uses a release build"]
+#[ignore = "slow; .ci/nightly/campaigns runs it, and .ci/simulate does without debug assertions"]
 fn the_corpus_is_clean() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus/regress");
     let mut seen = 0;

@@ -91,6 +91,16 @@ fn a_rush_removes_the_think_time_of_clients() {
 
 #[test]
 fn a_correct_group_passes_the_health_and_restart_checks() {
+    assert_healthy_during_upkeep(4);
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn many_correct_groups_pass_the_health_and_restart_checks() {
+    assert_healthy_during_upkeep(20);
+}
+
+fn assert_healthy_during_upkeep(seeds: u64) {
     let upkeep = [
         Operation::Transfer { to: 0, replace: false },
         Operation::TakeSnapshot,
@@ -98,7 +108,7 @@ fn a_correct_group_passes_the_health_and_restart_checks() {
     ];
     let upkeep = upkeep.map(|what| Fault::Upkeep { node: 0, what });
 
-    for seed in 0..20 {
+    for seed in 0..seeds {
         let strict = Fault::Strict { also: Vec::new() };
         let schedule = calm_with(seed, [strict].into_iter().chain(upkeep.clone()));
         let outcome = System::of::<Core>().run(&schedule, &RunOptions::default());
@@ -117,7 +127,8 @@ fn assert_all_hit(marks: &[Mark], seeds: Range<u64>, is_relevant: impl Fn(&Sched
     let mut hits = vec![0; marks.len()];
     for seed in seeds {
         let schedule = generated("harsh", seed);
-        if !is_relevant(&schedule) {
+        // `is_relevant` may have assertions of its own, so it sees every schedule.
+        if !is_relevant(&schedule) || !hits.contains(&0) {
             continue;
         }
 
@@ -149,6 +160,7 @@ fn limits_in_bytes_decide_what_is_kept_and_when_a_snapshot_is_due() {
 
 /// The coverage gate requires these points only of large campaigns.
 #[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn the_default_range_reaches_the_rare_coverage_points() {
     for mark in [Mark::AckAboveHoleLost, Mark::SnapshotResumed, Mark::TransferCancelled] {
         let is_hit = |seed| {

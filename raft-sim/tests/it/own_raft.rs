@@ -21,6 +21,12 @@ fn run(system: &System, seed: u64) -> RunOutcome {
     system.run(&generated(system, seed), &RunOptions::default())
 }
 
+#[track_caller]
+fn assert_passes(seed: u64, outcome: &RunOutcome) {
+    let verdict = &outcome.verdict;
+    assert!(matches!(verdict, Verdict::Clean | Verdict::Excused(_)), "seed {seed}: {verdict:?}");
+}
+
 /// Returns the oracle that reports the first violation of `system`, if any seed has one.
 fn first_violation(system: &System) -> Option<OracleId> {
     (0..SEEDS).find_map(|seed| match run(system, seed).verdict {
@@ -30,17 +36,22 @@ fn first_violation(system: &System) -> Option<OracleId> {
 }
 
 #[test]
+fn the_correct_core_passes() {
+    let [small, _] = example::systems();
+    for seed in 0..8 {
+        assert_passes(seed, &run(&small, seed));
+    }
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn the_correct_core_passes_and_hits_every_reachable_coverage_point() {
     let [small, _] = example::systems();
     let mut tally = Tally::default();
     for seed in 0..SEEDS {
         let plan = generated(&small, seed).plan;
         let outcome = run(&small, seed);
-        assert!(
-            matches!(outcome.verdict, Verdict::Clean | Verdict::Excused(_)),
-            "seed {seed}: {:?}",
-            outcome.verdict
-        );
+        assert_passes(seed, &outcome);
 
         let declared = (small.promises, small.liberties);
         tally.add_free(|axis| plan.has(axis), plan.voters, declared, &outcome.stats.marks);

@@ -30,16 +30,28 @@ fn toy(flags: &str) -> Option<System> {
 
 #[test]
 fn a_core_in_another_language_runs_like_any_other() {
-    let Some(correct) = toy("") else { return };
-    let Some(careless) = toy("--careless") else { return };
+    assert_toy_passes_and_repeats(1);
+}
 
-    for seed in 0..4 {
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn a_core_in_another_language_passes_several_seeds() {
+    assert_toy_passes_and_repeats(4);
+}
+
+fn assert_toy_passes_and_repeats(seeds: u64) {
+    let Some(correct) = toy("") else { return };
+    for seed in 0..seeds {
         let first = run(&correct, seed);
         let second = run(&correct, seed);
         assert!(matches!(first.verdict, Verdict::Clean | Verdict::Excused(_)), "{first:?}");
         assert_eq!(first.digest, second.digest, "seed {seed}");
     }
+}
 
+#[test]
+fn the_planted_bug_of_a_core_in_another_language_is_found() {
+    let Some(careless) = toy("--careless") else { return };
     let Verdict::Violation(found) = run(&careless, 16).verdict else {
         panic!("the planted bug was not found")
     };
@@ -60,27 +72,39 @@ fn edited_toy(directory: &Path, old: &str, new: &str) -> Option<System> {
     Some(pipe::system(&format!("python3 '{}'", file.display())).unwrap())
 }
 
-/// Asserts that the first seeds pass on the Python example with `old` replaced by `new`.
+/// Asserts that `seeds` seeds pass on the Python example with `old` replaced by `new`.
 #[track_caller]
-fn assert_edit_is_lawful(old: &str, new: &str) {
+fn assert_edit_is_lawful((old, new): (&str, &str), seeds: u64) {
     let directory = tempfile::tempdir().unwrap();
     let Some(system) = edited_toy(directory.path(), old, new) else { return };
 
-    for seed in 0..3 {
+    for seed in 0..seeds {
         let verdict = run(&system, seed).verdict;
         assert!(matches!(verdict, Verdict::Clean | Verdict::Excused(_)), "{verdict:?}");
     }
 }
 
+const REPLY_WITHOUT_MATCH_INDEX: (&str, &str) = (", matched=matched)", ")");
+const REJECTION_WITH_END_OF_LOG: (&str, &str) = (
+    "if current else None",
+    "if current else len(self.log) if self.last()[0] == self.term else None",
+);
+
 #[test]
 fn a_reply_need_not_state_its_match_index() {
-    assert_edit_is_lawful(", matched=matched)", ")");
+    assert_edit_is_lawful(REPLY_WITHOUT_MATCH_INDEX, 1);
 }
 
 #[test]
 fn the_rejection_of_an_outdated_append_may_state_an_entry_of_the_current_term() {
-    let end_of_log = "if current else len(self.log) if self.last()[0] == self.term else None";
-    assert_edit_is_lawful("if current else None", end_of_log);
+    assert_edit_is_lawful(REJECTION_WITH_END_OF_LOG, 1);
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn lawful_variants_of_the_example_pass_several_seeds() {
+    assert_edit_is_lawful(REPLY_WITHOUT_MATCH_INDEX, 3);
+    assert_edit_is_lawful(REJECTION_WITH_END_OF_LOG, 3);
 }
 
 /// Plants a bug that executes `action` first for each message of `kind` that meets `condition`, and
@@ -106,6 +130,7 @@ fn assert_step_is_found(kind: &str, condition: &str, action: &str, headline: &st
 const NEWER_TERM_AT_CANDIDATE: &str = "self.role == 'Candidate' and message['term'] > self.term";
 
 #[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn a_candidate_must_adopt_the_term_of_a_vote_request_or_reply() {
     for kind in ["request-vote", "vote-reply"] {
         assert_step_is_found(kind, NEWER_TERM_AT_CANDIDATE, "return", "newer term ignored");
@@ -113,6 +138,7 @@ fn a_candidate_must_adopt_the_term_of_a_vote_request_or_reply() {
 }
 
 #[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn a_candidate_that_gives_up_must_still_adopt_the_term() {
     let give_up = "self.role = 'Follower'; return";
     assert_step_is_found("vote-reply", NEWER_TERM_AT_CANDIDATE, give_up, "newer term ignored");
@@ -125,12 +151,14 @@ fn a_candidate_that_adopts_a_term_must_become_a_follower() {
 }
 
 #[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn a_candidate_must_not_discard_the_appends_of_its_leader() {
     let condition = "self.role == 'Candidate' and message['term'] == self.term";
     assert_step_is_found("append", condition, "return", "candidate does not yield");
 }
 
 #[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn a_follower_must_not_store_an_outdated_append_that_it_rejects() {
     let condition = "self.role == 'Follower' and message['term'] < self.term and message['entries'] \
                      and message['previous'] == len(self.log) \

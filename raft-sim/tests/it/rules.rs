@@ -143,10 +143,16 @@ fn a_forbidden_step_is_reported_by_its_own_rule_within_a_hundred_seeds() {
 
     for (bug, headline) in planted {
         let dir = tempfile::tempdir().unwrap();
-        let command = format!("fuzz --system naive+{bug} --runs 100 --shrink-events 0 --json");
-        let report = run(dir.path(), &command).json();
-        let findings = at(&report, "/findings").to_string();
-        assert!(findings.contains(headline), "{bug}: {findings}");
+        let fuzz = format!("fuzz --system naive+{bug} --shrink-events 0 --json");
+
+        // A fuzz campaign continues after a finding, so short ones end the search sooner.
+        let mut findings = String::new();
+        let is_found = (0..100).step_by(5).any(|first| {
+            let report = run(dir.path(), &format!("{fuzz} --seeds {first}..{}", first + 5)).json();
+            findings += &at(&report, "/findings").to_string();
+            findings.contains(headline)
+        });
+        assert!(is_found, "{bug}: {findings}");
     }
 }
 

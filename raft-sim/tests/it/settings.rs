@@ -58,14 +58,24 @@ fn example_value(path: &str) -> String {
 }
 
 #[test]
-fn every_documented_field_can_be_set_with_every_seed() {
+fn every_documented_field_can_be_set() {
+    set_every_documented_field(4);
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn every_documented_field_can_be_set_with_many_seeds() {
+    set_every_documented_field(25);
+}
+
+fn set_every_documented_field(seeds: u64) {
     let fields = documented_fields();
     assert!(fields.len() > 90, "{fields:?}");
 
     for field in &fields {
         let value = example_value(field);
         let mut first_value: Option<Value> = None;
-        for seed in 0..25 {
+        for seed in 0..seeds {
             let schedule = recipe(field, &value).schedule(seed).unwrap_or_else(|error| {
                 panic!("seed {seed}: {error}");
             });

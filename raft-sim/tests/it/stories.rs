@@ -1,6 +1,6 @@
 //! Tests of the debugging commands: `explain`, `diff`, `view` and detailed `replay`.
 
-use std::fs;
+use std::{ffi::OsString, fs, sync::LazyLock};
 
 use raft_sim::{
     oracle::OracleId,
@@ -17,14 +17,28 @@ use crate::{
     truth::pictures::embedded_data,
 };
 
-/// Returns a temporary directory whose subdirectory `one` holds a small failing run.
-fn small_failure() -> tempfile::TempDir {
+/// The name and contents of each file of a small failing run. Shrinking is slow, so the tests share
+/// one result.
+static SMALL_FAILURE: LazyLock<Vec<(OsString, Vec<u8>)>> = LazyLock::new(|| {
     let dir = tempfile::tempdir().unwrap();
     let ran = run(
         dir.path(),
         "shrink --system naive+vote-cleared --profile default --seed 5 --out one --quiet",
     );
     assert_eq!(ran.code, Some(0), "{ran:?}");
+
+    let files = fs::read_dir(dir.path().join("one")).unwrap().map(Result::unwrap);
+    files.map(|file| (file.file_name(), fs::read(file.path()).unwrap())).collect()
+});
+
+/// Returns a temporary directory whose subdirectory `one` holds a small failing run.
+fn small_failure() -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    let one = dir.path().join("one");
+    fs::create_dir(&one).unwrap();
+    for (name, contents) in &*SMALL_FAILURE {
+        fs::write(one.join(name), contents).unwrap();
+    }
     dir
 }
 

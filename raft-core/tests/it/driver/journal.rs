@@ -96,11 +96,28 @@ fn a_journal_in_segments_loses_nothing_and_stays_small() {
 /// before the batch, plus at most a prefix of the batch's writes, and the node must boot.
 #[test]
 fn a_crash_at_every_byte_loses_nothing_that_was_durable() {
+    let (crashes, torn) = crash_at_every_byte(1, 12);
+    assert!(torn > 0, "none of {crashes} crashes tore a write");
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn a_crash_at_every_byte_of_many_batches_loses_nothing_that_was_durable() {
+    let (crashes, torn) = crash_at_every_byte(4, 3);
+    assert!(crashes > 5_000, "only {crashes} crashes were tested");
+    assert!(torn > 4_000, "only {torn} crashes tore a write");
+}
+
+/// Crashes in every `stride`-th batch of `seeds` workloads. Returns the number of crashes, and how
+/// many of them tore a write.
+fn crash_at_every_byte(seeds: u64, stride: usize) -> (u32, u32) {
     let mut crashes = 0;
     let mut torn = 0;
-    for seed in 0..4 {
+    for seed in 0..seeds {
         let (world, batches) = batches(seed);
-        for (before, batch) in batches.iter().filter(|(_, batch)| !batch.is_new_file()).step_by(3) {
+        for (before, batch) in
+            batches.iter().filter(|(_, batch)| !batch.is_new_file()).step_by(stride)
+        {
             let new: Vec<u8> = batch.pieces().flatten().collect();
             let old = log_of(before);
             let whole = [&before[..], &new].concat();
@@ -126,8 +143,7 @@ fn a_crash_at_every_byte_loses_nothing_that_was_durable() {
         }
     }
 
-    assert!(crashes > 5_000, "only {crashes} crashes were tested");
-    assert!(torn > 4_000, "only {torn} crashes tore a write");
+    (crashes, torn)
 }
 
 /// Whichever sectors of the last batch are missing, recovery must treat the batch as a torn write
@@ -151,17 +167,30 @@ fn sectors_that_were_never_written_are_the_end_of_the_log() {
     assert!(times > 1_000, "{times}");
 }
 
-/// Corrupts each byte of an intact file in turn. Recovery must either report an error or lose
-/// nothing.
 #[test]
+fn a_corrupt_byte_is_reported_or_harmless() {
+    // An odd stride reaches every position within a word.
+    assert!(corrupt_bytes(1, 7) > 0);
+    assert_eq!(Journal::open(&[]).unwrap_err(), JournalError::Empty);
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn corruption_of_any_byte_is_reported_or_harmless() {
+    let detected = corrupt_bytes(3, 1);
+    assert!(detected > 5_000, "{detected}");
+}
+
+/// Corrupts every `stride`-th byte of the intact files of `seeds` workloads in turn. Recovery must
+/// either report an error or lose nothing. Returns the number of errors.
+fn corrupt_bytes(seeds: u64, stride: usize) -> u32 {
     let mut detected = 0;
-    for seed in 0..3 {
+    for seed in 0..seeds {
         let (world, _) = batches(seed);
         for host in &world.hosts {
             let mut file = host.files.journal.clone();
             let whole = log_of(&file);
-            for at in 0..file.len() {
+            for at in (0..file.len()).step_by(stride) {
                 for change in [0x01, 0x80, 0xff] {
                     file[at] ^= change;
                     match Journal::open(&file) {
@@ -174,8 +203,7 @@ fn corruption_of_any_byte_is_reported_or_harmless() {
         }
     }
 
-    assert!(detected > 5_000, "{detected}");
-    assert_eq!(Journal::open(&[]).unwrap_err(), JournalError::Empty);
+    detected
 }
 
 /// A single-node group together with its journal and the bytes of its journal file.

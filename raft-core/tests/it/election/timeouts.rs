@@ -282,10 +282,10 @@ fn timeouts_are_spread_evenly_over_their_range_and_over_nodes() {
     assert_uniform(&pairs, SAMPLES, "one wait after another");
 }
 
-/// Returns the longest time that any of 100 groups needs to elect a leader after a disk outage of
-/// duration `outage`. Each group has `up` running nodes whose writes take `write`. All times are in
-/// nanoseconds.
-fn longest_election(up: u64, write: u64, outage: u64) -> u64 {
+/// Returns the longest time that any of `groups` groups needs to elect a leader after a disk outage
+/// of duration `outage`. Each group has `up` running nodes whose writes take `write`. All times are
+/// in nanoseconds.
+fn longest_election(groups: u64, up: u64, write: u64, outage: u64) -> u64 {
     let search = |seed| {
         let mut group = Group::new(&between(150, 300), seed, up);
         group.write = write;
@@ -293,16 +293,26 @@ fn longest_election(up: u64, write: u64, outage: u64) -> u64 {
         group.run_until_elected(3_600_000 * MS).expect("within an hour");
         group.now().since(group.outage)
     };
-    (1..=100).map(search).max().unwrap()
+    (1..=groups).map(search).max().unwrap()
 }
 
 /// Writes that were slow because of a disk outage must not delay elections after the outage has
 /// ended.
 #[test]
 fn a_leader_is_found_soon_after_an_outage_of_all_disks() {
+    assert_elected_soon_after_outages(2);
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn a_leader_is_found_soon_after_an_outage_in_many_groups() {
+    assert_elected_soon_after_outages(100);
+}
+
+fn assert_elected_soon_after_outages(groups: u64) {
     for up in [3, 4, 5] {
         for outage in [10_000, 600_000] {
-            let took = longest_election(up, WRITE, outage * MS);
+            let took = longest_election(groups, up, WRITE, outage * MS);
             assert!(took < 4_000 * MS, "{up} nodes took {took} ns after {outage} ms");
         }
     }
@@ -310,9 +320,19 @@ fn a_leader_is_found_soon_after_an_outage_of_all_disks() {
 
 #[test]
 fn disks_slower_than_the_timeouts_delay_a_leader_by_some_writes() {
+    assert_elected_within_some_writes(5);
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn slow_disks_delay_a_leader_by_some_writes_in_many_groups() {
+    assert_elected_within_some_writes(100);
+}
+
+fn assert_elected_within_some_writes(groups: u64) {
     for up in [3, 4, 5] {
         for write in [400, 2_000, 20_000] {
-            let took = longest_election(up, write * MS, 0);
+            let took = longest_election(groups, up, write * MS, 0);
             assert!(took < 15 * write * MS, "{up} nodes took {took} ns with writes of {write} ms");
         }
     }

@@ -607,9 +607,19 @@ fn a_restarted_target_campaigns_despite_its_vote_promise() {
 
 #[test]
 fn transfers_in_every_order_of_loss_and_delay_leave_one_leader() {
+    transfer_under_faults(10);
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn transfers_under_faults_leave_one_leader_with_many_seeds() {
+    transfer_under_faults(60);
+}
+
+fn transfer_under_faults(seeds: u64) {
     // Messages are randomly lost, delayed or duplicated. Each transfer must complete exactly once,
     // and the group must keep making progress.
-    for seed in 1..=60_u64 {
+    for seed in 1..=seeds {
         let mut rig = idle_group(3);
         let mut random = Random::new(seed);
         let mut started = [0_u64; 4];

@@ -183,13 +183,25 @@ fn extreme_messages() -> Vec<Message> {
 
 #[test]
 fn no_message_panics_in_any_role_and_term() {
+    // The stride is coprime to the 15 messages for each pair of values, so every kind is sent.
+    send_extreme_messages(11);
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn no_combination_of_extreme_values_panics() {
+    send_extreme_messages(1);
+}
+
+/// Sends every `stride`-th extreme message to a node in each role, with each of several terms.
+fn send_extreme_messages(stride: usize) {
     // After each step, the test harness checks the invariants, that monotonic values do not
     // decrease, and that a rejected input changed nothing. The scenario comes from toniq Raft and
     // zraft_lib.
     for role in [Role::Follower, Role::PreCandidate, Role::Candidate, Role::Leader] {
         let fresh = in_role(role);
         for term in [0, 3, 4, 5, 6, 1 << 62, u64::MAX] {
-            for message in extreme_messages() {
+            for message in extreme_messages().into_iter().step_by(stride) {
                 let mut rig = Rig::with(3, fresh.options.clone());
                 rig.now = fresh.now;
                 rig.at(1).node = fresh.node(1).clone();

@@ -57,12 +57,25 @@ fn in_every_role(tree: &Tree) -> [Result<Tree, FormatError>; 4] {
     })
 }
 
-const SEEDS: u64 = 3_000;
-
 #[test]
 fn every_value_that_survives_json_survives_cbor() {
+    assert!(compare_with_json(300) > 0);
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn many_values_that_survive_json_survive_cbor() {
+    const SEEDS: u64 = 3_000;
+
+    let survivors = compare_with_json(SEEDS);
+    assert!((SEEDS * 3 / 4..SEEDS).contains(&survivors), "{survivors}");
+}
+
+/// Asserts that each of `seeds` random values survives CBOR if it survives JSON, and returns the
+/// number of such values.
+fn compare_with_json(seeds: u64) -> u64 {
     let mut survivors = 0;
-    for seed in 0..SEEDS {
+    for seed in 0..seeds {
         let tree = Dice(seed).tree(seed as u32 % 5);
         let text = serde_json::to_string(&tree);
         if text.and_then(|text| serde_json::from_str::<Tree>(&text)).is_ok_and(|copy| copy == tree)
@@ -73,12 +86,22 @@ fn every_value_that_survives_json_survives_cbor() {
             }
         }
     }
-    assert!((SEEDS * 3 / 4..SEEDS).contains(&survivors), "{survivors}");
+    survivors
 }
 
 #[test]
 fn a_value_that_json_would_change_survives_cbor_or_is_rejected() {
-    for seed in 0..SEEDS {
+    assert_unchanged_or_rejected(300);
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn many_values_survive_cbor_or_are_rejected() {
+    assert_unchanged_or_rejected(3_000);
+}
+
+fn assert_unchanged_or_rejected(seeds: u64) {
+    for seed in 0..seeds {
         let tree = Dice(seed).tree(seed as u32 % 5);
 
         // These types have changed their values before the encoding sees them.

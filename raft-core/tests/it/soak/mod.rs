@@ -2,8 +2,8 @@
 //!
 //! A run picks each event by the weights of its [`Profile`], and checks the invariants after every
 //! event. At the end all faults are healed, and the members must converge unless a disk was
-//! replaced. The tests also require that the runs reached the situations that the profile exists
-//! for.
+//! replaced. The nightly tests run many seeds, and also require that the runs reached the
+//! situations that the profile exists for.
 
 mod checks;
 mod events;
@@ -147,6 +147,22 @@ fn require(result: &Result<Coverage, String>, times: usize, situations: &[&str])
 }
 
 #[test]
+fn the_first_seeds_of_every_profile_violate_no_invariant() {
+    for (profile, result) in [
+        ("driver", soak(profiles::driver, 12)),
+        ("membership", soak(profiles::membership, 12)),
+        ("operator", soak(profiles::operator, 6)),
+        ("snapshots", soak(profiles::snapshots, 12)),
+        ("leases", soak(|_| profiles::leases(100_000), 2)),
+    ] {
+        if let Err(why) = result {
+            panic!("{profile}: {why}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn no_legal_driver_violates_an_invariant() {
     let situations = [
         "proposal applied",
@@ -164,6 +180,7 @@ fn no_legal_driver_violates_an_invariant() {
 }
 
 #[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn random_membership_changes_are_safe_and_converge() {
     let situations = [
         "change begun",
@@ -182,6 +199,7 @@ fn random_membership_changes_are_safe_and_converge() {
 }
 
 #[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn every_request_ends_once_with_a_correct_result() {
     let situations = [
         "proposal applied",
@@ -202,6 +220,7 @@ fn every_request_ends_once_with_a_correct_result() {
 }
 
 #[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn frequent_snapshots_are_safe_and_converge() {
     let situations = [
         "snapshot taken",
@@ -219,6 +238,7 @@ fn frequent_snapshots_are_safe_and_converge() {
 /// Tests a rule from §6.4.1 of the Raft thesis. The scenario comes from another Raft
 /// implementation: RaftedValue.
 #[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn no_lease_overlaps_a_later_leader_while_clocks_keep_their_bound() {
     let result = soak(|_| profiles::leases(100_000), 24);
     require(&result, 20_000, &["lease held"]);

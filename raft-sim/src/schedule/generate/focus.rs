@@ -279,7 +279,17 @@ mod tests {
 
     #[test]
     fn a_focused_schedule_stays_valid_without_an_axis() {
-        for seed in focused_seeds() {
+        assert_valid_without_an_axis(focused_seeds().take(30));
+    }
+
+    #[test]
+    #[ignore = "slow; .ci/nightly/campaigns runs it"]
+    fn many_focused_schedules_stay_valid_without_an_axis() {
+        assert_valid_without_an_axis(focused_seeds());
+    }
+
+    fn assert_valid_without_an_axis(seeds: impl Iterator<Item = u64>) {
+        for seed in seeds {
             for axis in [Axis::Membership, Axis::Snapshots, Axis::Admission, Axis::Delay] {
                 let choice = AxisChoice { only: Vec::new(), without: vec![axis] };
                 let plan = swarm::plan_with("harsh", seed, &choice).unwrap();
