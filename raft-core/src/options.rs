@@ -28,19 +28,6 @@ const CLOCK_ERROR_LIMIT_PPM: u32 = 500_000;
 /// The highest election priority.
 pub(crate) const PRIORITY_MAX: u8 = 10;
 
-/// A revision of the node's behaviour. Nodes of all revisions work together, but a recording replays only
-/// under the revision that wrote it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) enum Revision {
-    First,
-    /// `docs/reference/recordings.md` lists the differences.
-    Second,
-    /// A snapshot no longer shows who leads.
-    #[default]
-    Third,
-}
-
 /// The timeouts, limits and feature switches of one node.
 ///
 /// Start from [`Options::default`] and change individual fields. The defaults suit a local network.
@@ -285,13 +272,8 @@ pub struct Options {
     /// configuration records the incarnation of every voter, as after
     /// [`Configuration::with_lives`](crate::Configuration::with_lives). A candidate without the option
     /// names any disk that has responded, so a new disk could elect it without the committed entries.
-    ///
-    /// Serde omits this field, because the stored form of a node cannot gain one.
-    #[cfg_attr(feature = "serde", serde(skip))]
+    #[cfg_attr(feature = "serde", serde(default))]
     pub unique_incarnations: bool,
-    /// Always the newest revision, except in a node that replays an older recording.
-    #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) revision: Revision,
     /// Whether a candidate queues proposals until its election is decided, instead of rejecting
     /// them. Default: `false`, because an immediate rejection is simpler to handle.
     ///
@@ -484,7 +466,6 @@ impl Default for Options {
             priority: PRIORITY_MAX,
             can_lead: true,
             unique_incarnations: false,
-            revision: Revision::default(),
             buffer_while_candidate: false,
             deferred_max: 250,
             deferred_bytes_max: 4 << 20,

@@ -7,7 +7,7 @@ use crate::settings::parse_size;
 /// The directory and the size limit of a recording.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Record {
-    /// Record the node's inputs in this directory, for `raft-sim replay` and `raft-sim import`
+    /// Record the node's inputs and outputs in this directory, for `raft-sim replay` and `raft-sim import`
     #[arg(long = "record", env = "KV_RECORD", value_name = "DIR")]
     dir: Option<PathBuf>,
     /// The size of the recordings to keep, in megabytes or with a unit

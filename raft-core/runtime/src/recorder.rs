@@ -1,4 +1,4 @@
-//! The flight recorder, which writes a node's inputs to files that `raft-sim` replays.
+//! The flight recorder, which writes a node's inputs and outputs to files that `raft-sim` reads.
 
 use std::{
     io,
@@ -14,8 +14,8 @@ use std::{
 use raft_core::{
     Instant, Node, NodeId,
     driver::{
-        Happened, MemoryLog,
-        recording::{Beginning, Checkpoint, Recorded},
+        MemoryLog, Step,
+        recording::{Beginning, Checkpoint, Encoder},
     },
 };
 
@@ -27,18 +27,13 @@ use crate::{
 /// The most bytes and tasks that may wait for the writer. Further steps are left out.
 const WAITING_BYTES_MAX: u64 = 64 << 20;
 const TASKS_MAX: usize = 4_096;
-/// The interval between digests of the node, with which a replay verifies itself.
-const DIGEST_INTERVAL_NS: u64 = 1_000_000_000;
-/// The number of observations at which a digest is recorded early, so that a short run has one too.
-const FIRST_DIGEST: u64 = 64;
 /// A file is full once its steps take `limit / PARTS` bytes, and at least as many as its checkpoint.
 const PARTS: u64 = 8;
 
 enum Task {
     Begin(Box<Checkpoint>),
     /// The steps, and the bytes that they have added to [`Shared::waiting_bytes`].
-    Steps(Vec<Happened>, u64),
-    Digest(Box<Node>, Instant),
+    Steps(Vec<Step>, u64),
 }
 
 #[derive(Debug, Default)]
@@ -47,8 +42,8 @@ struct Shared {
     is_part_full: AtomicBool,
 }
 
-/// An [`Observer`] that records every input of a server's Raft node, for `raft-sim replay` and
-/// `raft-sim import`. Pass it to [`Config::observer`](crate::Config::observer).
+/// An [`Observer`] that records every input and output of a server's Raft node, for `raft-sim replay`
+/// and `raft-sim import`. Pass it to [`Config::observer`](crate::Config::observer).
 ///
 /// A separate thread writes the files, and each file starts with a checkpoint. If that thread falls
 /// behind, steps are left out until the next checkpoint. If it fails, the recording ends and the
@@ -61,8 +56,8 @@ pub struct Recorder {
     shared: Arc<Shared>,
     /// Whether steps were left out since the last checkpoint.
     has_gap: bool,
-    digest_at: Instant,
-    observations: u64,
+    /// Whether the current node has had its first checkpoint.
+    has_started: bool,
 }
 
 #[derive(Debug)]
@@ -100,17 +95,16 @@ impl Recorder {
             _writer: JoinOnDrop(Some(writer)),
             shared,
             has_gap: false,
-            digest_at: Instant(DIGEST_INTERVAL_NS),
-            observations: 0,
+            has_started: false,
         })
     }
 
-    fn record(&mut self, happened: Vec<Happened>) {
-        let bytes = happened.iter().map(Happened::len_bytes).sum();
+    fn record(&mut self, steps: Vec<Step>) {
+        let bytes = steps.iter().map(Step::len_bytes).sum();
         let waiting = self.shared.waiting_bytes.fetch_add(bytes, Relaxed);
         if self.has_gap
             || waiting > WAITING_BYTES_MAX
-            || self.tasks.try_send(Task::Steps(happened, bytes)).is_err()
+            || self.tasks.try_send(Task::Steps(steps, bytes)).is_err()
         {
             self.shared.waiting_bytes.fetch_sub(bytes, Relaxed);
             self.has_gap = true;
@@ -122,7 +116,7 @@ impl Recorder {
         let since_1970 = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let unix_ns = since_1970.as_nanos() as u64;
         let checkpoint =
-            Checkpoint { node: node.clone(), now, unix_ns, beginning, disk: log.clone() };
+            Checkpoint::new(node, log, now, unix_ns, beginning);
 
         self.shared.is_part_full.store(false, Relaxed);
         self.has_gap = self.tasks.try_send(Task::Begin(checkpoint.into())).is_err();
@@ -135,31 +129,25 @@ impl Recorder {
 
 impl Observer for Recorder {
     fn on_damage(&mut self) {
-        self.observations = 0;
+        self.has_started = false;
     }
 
-    fn observe(&mut self, now: Instant, node: &Node, log: &MemoryLog, happened: Vec<Happened>) {
-        if self.observations == 0 {
-            self.observations = 1;
+    fn observe(&mut self, now: Instant, node: &Node, log: &MemoryLog, steps: Vec<Step>) {
+        if !self.has_started {
+            self.has_started = true;
             self.begin(now, node, log, Beginning::Started);
             return;
         }
-        if happened.is_empty() || self.has_failed() {
+        if steps.is_empty() || self.has_failed() {
             return;
         }
 
-        self.observations += 1;
-        self.record(happened);
+        self.record(steps);
 
-        if self.has_gap || self.shared.is_part_full.load(Relaxed) {
-            if self.shared.waiting_bytes.load(Relaxed) < WAITING_BYTES_MAX / 2 {
-                let beginning = if self.has_gap { Beginning::Gap } else { Beginning::Continued };
-                self.begin(now, node, log, beginning);
-            }
-        } else if now >= self.digest_at || self.observations == FIRST_DIGEST {
-            self.digest_at = now.plus(DIGEST_INTERVAL_NS);
-            // A replay does not need every digest.
-            let _ = self.tasks.try_send(Task::Digest(node.clone().into(), now));
+        let needs_part = self.has_gap || self.shared.is_part_full.load(Relaxed);
+        if needs_part && self.shared.waiting_bytes.load(Relaxed) < WAITING_BYTES_MAX / 2 {
+            let beginning = if self.has_gap { Beginning::Gap } else { Beginning::Continued };
+            self.begin(now, node, log, beginning);
         }
     }
 }
@@ -167,6 +155,7 @@ impl Observer for Recorder {
 /// The file that is being written.
 struct Part {
     file: Box<dyn FsFile>,
+    encoder: Encoder,
     size: u64,
     full_size: u64,
 }
@@ -178,18 +167,18 @@ fn write(fs: &OsFs, limit: u64, tasks: &Receiver<Task>, shared: &Shared) -> io::
             Task::Begin(checkpoint) => {
                 let bytes = checkpoint.encode();
                 let full_size = bytes.len() as u64 + (limit / PARTS).max(bytes.len() as u64);
-                let file = next_file(fs, checkpoint.node.id(), limit.saturating_sub(full_size))?;
-                part = Some(Part { file, size: 0, full_size });
+                let file = next_file(fs, checkpoint.state.id, limit.saturating_sub(full_size))?;
+                part = Some(Part { file, encoder: Encoder::after(&checkpoint), size: 0, full_size });
                 bytes
             }
-            Task::Steps(happened, bytes) => {
+            Task::Steps(steps, bytes) => {
                 shared.waiting_bytes.fetch_sub(bytes, Relaxed);
-                Recorded::Happened(happened).encode()
+                let Some(Part { encoder, .. }) = &mut part else { continue };
+                encoder.encode(&steps)
             }
-            Task::Digest(node, now) => Recorded::Digest(now, node.recording_digest(now)).encode(),
         };
 
-        let Some(Part { file, size, full_size }) = &mut part else { continue };
+        let Some(Part { file, size, full_size, .. }) = &mut part else { continue };
         // The file is not synced, because it must survive only the process and not the host.
         file.write_at(*size, &bytes)?;
 

@@ -1,7 +1,7 @@
 //! A wrapper for values that do not count when nodes are compared.
 
-/// A cache, a spare allocation, or a hint that the stored form of a node omits. All instances
-/// compare equal, so their contents never make two nodes unequal.
+/// A cache or a spare allocation. All instances compare equal, so their contents never make two
+/// nodes unequal.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Cached<T>(pub(crate) T);
 

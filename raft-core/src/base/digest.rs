@@ -8,7 +8,6 @@ use core::fmt::{self, Debug, Write};
 
 use crate::{
     base::{
-        cached::Cached,
         identity::words_of,
         lazy::{Empty, Lazy},
         rng::mix,
@@ -161,11 +160,5 @@ impl<T: Digested> Digested for Box<T> {
 impl<T: Digested + Empty> Digested for Lazy<T> {
     fn add_to(&self, digest: &mut Digest) {
         T::add_to(self, digest);
-    }
-}
-
-impl<T: Digested> Digested for Cached<T> {
-    fn add_to(&self, digest: &mut Digest) {
-        digest.add(&self.0);
     }
 }

@@ -4,8 +4,6 @@ use crate::types::Instant;
 
 /// An `Option<Instant>` packed into one word. It is serialized as an `Option<Instant>`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(from = "Option<Instant>", into = "Option<Instant>"))]
 pub(crate) struct OptionalInstant(Instant);
 
 impl OptionalInstant {
@@ -24,19 +22,5 @@ impl OptionalInstant {
 impl Default for OptionalInstant {
     fn default() -> Self {
         Self::NONE
-    }
-}
-
-#[cfg(feature = "serde")]
-impl From<Option<Instant>> for OptionalInstant {
-    fn from(at: Option<Instant>) -> Self {
-        at.map_or(Self::NONE, Self::some)
-    }
-}
-
-#[cfg(feature = "serde")]
-impl From<OptionalInstant> for Option<Instant> {
-    fn from(packed: OptionalInstant) -> Self {
-        packed.get()
     }
 }

@@ -6,7 +6,6 @@
 
 /// A counter-based random number generator, seeded once per boot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Jitter {
     seed: u64,
     drawn: u64,

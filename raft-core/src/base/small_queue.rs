@@ -10,14 +10,6 @@ use crate::base::lazy::Lazy;
 
 /// A FIFO queue that stores its first element inline.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(
-    feature = "serde",
-    serde(bound(
-        serialize = "T: serde::Serialize + 'static",
-        deserialize = "T: serde::Deserialize<'de> + 'static"
-    ))
-)]
 pub(crate) struct SmallQueue<T: 'static> {
     first: Option<T>,
     /// The elements after the first. Empty whenever `first` is `None`.

@@ -32,11 +32,7 @@ pub use blocking::{BlockingClient, NoAnswer, Wires};
 pub use call::{CallId, Failure, Repeat, Tag};
 pub use create::{CreateStep, Created, Found, GroupCreator};
 pub use handler::RequestHandler;
-/// The former name of [`RequestHandler`].
-pub use handler::RequestHandler as Desk;
 pub use peers::{NoPeers, Peers, Target, Trouble};
 pub use session::SessionClient;
 pub use session_action::{SessionAction, SessionEnd};
-/// The former name of [`SessionlessClient`].
-pub use sessionless::SessionlessClient as LightSession;
 pub use sessionless::{Action, SessionlessClient};

@@ -2,7 +2,7 @@
 //! operators.
 //!
 //! Each side first sends a [`Hello`], followed by any number of [`Frame`]s.
-//! [`Server`](crate::driver::Server) and [`BlockingClient`](super::BlockingClient) implement the
+//! [`Server`](crate::server::Server) and [`BlockingClient`](super::BlockingClient) implement the
 //! two ends. A frame is encoded as one byte for its kind, the length of its body as a little-endian
 //! `u32`, and the body. New variants and fields are only ever appended, so that different releases
 //! can interoperate.

@@ -14,7 +14,6 @@ use crate::{
 /// effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(rename = "Mistake"))]
 #[non_exhaustive]
 pub enum DriverError {
     /// The write belongs to a different node or boot. Keep one log per node, and create the node's

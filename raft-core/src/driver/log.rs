@@ -81,8 +81,7 @@ pub struct MemoryLog {
     bytes: u64,
     /// The token of the latest write of this boot.
     newest: Option<PersistAck>,
-    /// The entries between `base` and `runs`, which only a journal's database holds. Recordings
-    /// encode fields by position, so a serialized field would make older recordings unreadable.
+    /// The entries between `base` and `runs`, which only a journal's database holds.
     #[cfg_attr(feature = "serde", serde(skip))]
     evicted: Evicted,
 }

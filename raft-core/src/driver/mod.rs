@@ -6,7 +6,10 @@
 //! | [`MemoryLog`] | The log in memory only, for drivers that persist to a database. |
 //! | [`Callers`] | Matches request results to the callers that wait for them. |
 //! | [`Transfers`] | Sends and receives snapshots. |
-//! | [`Server`] | Combines these with a state machine and its clients, leaving only the I/O to the driver. |
+//! | [`Tape`] | Collects the inputs and outputs of a node, for example for a recording. |
+//!
+//! [`Server`](crate::server::Server) combines these with a state machine and its clients, leaving only
+//! the I/O to the driver.
 //!
 //! # Example
 //!
@@ -92,6 +95,7 @@ mod error;
 mod evicted;
 mod journal;
 mod log;
+mod node_state;
 #[cfg(feature = "postcard")]
 pub mod recording;
 mod replay;
@@ -99,20 +103,12 @@ mod snapshots;
 mod tape;
 mod transfers;
 
-#[cfg(feature = "rsm")]
-pub use crate::server::{
-    Fact, Figure, FileTask, Folder, Halted, MachineTask, NOTE_FILE, Server, Todo, Who,
-};
-#[cfg(feature = "rsm")]
-#[doc(hidden)]
-pub use crate::server::{UNDO_FILE, resume_database};
 pub use crate::snapshot::stored::{NoSnapshotFile, SnapshotFile, StoredSnapshot};
 pub use backup::NoBackup;
 pub use callers::{AnyTicket, Callers, End, TurnedAway};
-/// The former name of [`DriverError`].
-pub use error::DriverError as Mistake;
 pub use error::{DriverError, JournalError};
 pub use journal::{Batch, Changes, Journal};
 pub use log::MemoryLog;
-pub use tape::Happened;
+pub use node_state::{NodeState, PeerState};
+pub use tape::{LogChange, Step, Tape};
 pub use transfers::{FileReport, FileWork, TransferOutput, Transfers};

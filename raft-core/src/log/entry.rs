@@ -188,7 +188,6 @@ pub struct Run {
 /// 32-bit fields would cause a store-forwarding stall when they are read together right after being
 /// written.
 #[derive(Clone, Copy, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct Span(u64);
 
 impl Span {

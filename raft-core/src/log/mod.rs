@@ -26,7 +26,6 @@ use terms::TermIndex;
 
 /// The term index and cached entries of one node's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Log {
     terms: TermIndex,
     tail: Tail,

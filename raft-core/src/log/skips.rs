@@ -18,7 +18,6 @@ use crate::{
 
 /// A skip entry in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Skip {
     /// The index of the skip entry itself.
     pub(crate) at: LogIndex,
@@ -31,7 +30,6 @@ pub(crate) struct Skip {
     pub(crate) honoured: bool,
     /// Whether the state machine is past both the target and the skip, so that the skip matters
     /// only to other nodes.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) passed: bool,
 }
 
@@ -49,7 +47,6 @@ pub(crate) enum Lookahead {
 
 /// The skip entries that may still be relevant, in log order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Skips {
     pub(crate) known: Lazy<Vec<Skip>>,
 }
@@ -125,14 +122,6 @@ impl Skips {
     pub(crate) fn decided(&self, commit: LogIndex) -> LogIndex {
         let decided = self.known.iter().filter(|skip| skip.at <= commit);
         decided.map(|skip| skip.target).max().unwrap_or_default()
-    }
-
-    pub(crate) fn fold(&self, mut word: impl FnMut(u64)) {
-        for skip in self.known.iter() {
-            for number in [skip.at.0, skip.target.0, skip.digest, u64::from(skip.honoured)] {
-                word(number);
-            }
-        }
     }
 }
 

@@ -18,7 +18,6 @@ use crate::{
 
 /// The cached end of the log: contiguous sealed runs, followed by the open batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Tail {
     runs: VecDeque<Run>,
     /// The entries that have been appended individually and not yet sealed into a run.

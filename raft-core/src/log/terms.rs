@@ -21,7 +21,6 @@ pub struct TermRun {
 
 /// The first index of each term in the log, ascending in both term and index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct TermIndex {
     /// The position before the first known entry: the compaction point, or 0/0. The terms of
     /// earlier entries are unknown.

@@ -5,48 +5,19 @@
 //! a stack on top of the last committed one.
 
 use alloc::vec::Vec;
-use core::fmt;
 
 use crate::{base::lazy::Lazy, membership::configuration::Configuration, types::LogIndex};
 
 /// A configuration and its position in the log.
-#[derive(Clone, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(from = "StoredEntry", into = "StoredEntry"))]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ConfigEntry {
     /// The index of the log entry, or 0 for a disk's initial configuration.
     pub(crate) index: LogIndex,
     pub(crate) configuration: Configuration,
 }
 
-// `Node::semantic_digest` hashes this text, so the format determines the digests.
-impl fmt::Debug for ConfigEntry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        (self.index, &self.configuration).fmt(f)
-    }
-}
-
-/// The form of a [`ConfigEntry`] in a serialized node.
-#[cfg(feature = "serde")]
-type StoredEntry = (LogIndex, Configuration);
-
-#[cfg(feature = "serde")]
-impl From<StoredEntry> for ConfigEntry {
-    fn from((index, configuration): StoredEntry) -> Self {
-        Self { index, configuration }
-    }
-}
-
-#[cfg(feature = "serde")]
-impl From<ConfigEntry> for StoredEntry {
-    fn from(entry: ConfigEntry) -> Self {
-        (entry.index, entry.configuration)
-    }
-}
-
 /// A base configuration that cannot be undone, and the later configuration entries in log order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct History {
     base: ConfigEntry,
     above: Lazy<Vec<ConfigEntry>>,

@@ -33,7 +33,6 @@ pub(crate) fn must_be_passed_at_boot(entry: &Entry) -> bool {
 /// The indexes of the configuration, settings and skip entries (log markers) that the driver must
 /// pass to the node at boot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Places {
     /// The list is complete for all indexes above this one.
     above: LogIndex,
@@ -96,7 +95,6 @@ impl Places {
 /// Tracks the log entries that the node interprets itself: the configuration history, the
 /// uncommitted settings, and the positions of configuration, settings and skip entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Markers {
     pub(crate) history: History,
     /// The settings entries that are not yet committed.
@@ -106,22 +104,12 @@ pub(crate) struct Markers {
     pub(crate) announced: (LogIndex, bool),
     /// The position of the newest configuration, settings or skip entry that the driver must pass
     /// to the node at boot.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) newest: LogPosition,
     /// The index of the newest configuration, settings or skip entry that is known to be committed.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) decided: LogIndex,
     /// The indexes of the configuration, settings and skip entries after the newest snapshot, which
     /// the driver must pass to the node at boot.
-    #[cfg_attr(feature = "serde", serde(default = "unknown_places"))]
     pub(crate) places: Lazy<Places>,
-}
-
-/// Returns the serde default for a node that was serialized without the indexes of its
-/// configuration, settings and skip entries: any index may hold one.
-#[cfg(feature = "serde")]
-fn unknown_places() -> Lazy<Places> {
-    Lazy::of(Places { above: LogIndex(u64::MAX), at: VecDeque::new() })
 }
 
 impl Markers {

@@ -17,7 +17,6 @@ const REPEATS_MAX: usize = 16;
 
 /// The progress of a pending change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) enum Stage {
     /// The change's final entry is at this position.
     Last(LogPosition),
@@ -39,7 +38,6 @@ impl Stage {
 
 /// A change whose result has not been reported to the caller yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct OpenChange {
     pub(crate) ticket: OperationTicket,
     pub(crate) stage: Stage,
@@ -50,15 +48,12 @@ pub(crate) struct OpenChange {
 
 /// The membership state of this node that is not stored in configuration entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Changes {
     pub(crate) open: Vec<OpenChange>,
     /// Whether this node knows of its removal, from a `NotMember` message or from its hard state.
-    #[cfg_attr(feature = "serde", serde(rename = "told_removed"))]
     pub(crate) knows_removal: bool,
     /// Whether the active configuration denies this disk its vote: it lists a different
     /// incarnation, or none for a voter that joined later.
-    #[cfg_attr(feature = "serde", serde(rename = "other_life"))]
     pub(crate) other_incarnation: bool,
     /// Whether the latest append was addressed to this node's current incarnation. If so, the
     /// leader knows that incarnation and will send a configuration that lists it, even if the part
@@ -67,7 +62,6 @@ pub(crate) struct Changes {
     pub(crate) addressed: bool,
     /// Whether this node became a member that must store full entries while its log still had
     /// entries without payloads, from its time as a witness.
-    #[cfg_attr(feature = "serde", serde(rename = "tainted"))]
     pub(crate) needs_data: bool,
     /// The index of the committed configuration that made this node a witness. From there on,
     /// committed entries count as applied.
@@ -75,21 +69,17 @@ pub(crate) struct Changes {
     /// The highest index whose payload this disk may lack, or 0 if it lacks none.
     pub(crate) stubs: LogIndex,
     /// The corrupt entry that a peer's snapshot is to replace, or 0. Unlike `stubs`, it affects neither
-    /// votes nor acknowledgements, and has no effect once the state machine has passed it. The driver repeats
-    /// its report, so a recording's checkpoint can omit it.
-    #[cfg_attr(feature = "serde", serde(skip))]
+    /// votes nor acknowledgements, and is cleared once a snapshot or the state machine has passed it.
     pub(crate) lost: LogIndex,
     /// Whether the state machine may lack data, because this node was a witness, received a snapshot
     /// without data, or booted with its state machine behind the snapshot. Cleared when the next
     /// snapshot install is reported.
-    #[cfg_attr(feature = "serde", serde(default, rename = "passed_over"))]
     pub(crate) needs_install: bool,
     /// The index of an uncommitted configuration that removes a copy of the data from a group with
     /// witnesses. It may commit only when enough other data voters have stored it.
     pub(crate) data_gate: Option<LogIndex>,
     /// Whether this node, which has no configuration yet, has received a leader's message addressed
     /// to the disk that it replaced.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) unannounced: bool,
 }
 
@@ -127,6 +117,7 @@ impl Changes {
             && !self.needs_data
             && self.witness_from.is_none()
             && self.data_gate.is_none()
+            && self.lost.0 == 0
     }
 
     pub(crate) fn begin(&mut self, ticket: OperationTicket, stage: Stage) {
@@ -143,35 +134,5 @@ impl Changes {
 
     pub(crate) fn is_full(&self) -> bool {
         self.open.len() >= OPEN_MAX
-    }
-
-    /// Passes all state that affects future behaviour, except request handles, to the hash function
-    /// `word`.
-    pub(crate) fn fold(&self, was_member: bool, now: Instant, mut word: impl FnMut(u64)) {
-        for change in &self.open {
-            let (kind, node) = match change.stage {
-                Stage::Last(_) => (0, 0),
-                Stage::Joint(_) => (1, 0),
-                Stage::Learner(node, _) => (2, node.0),
-            };
-            word(kind);
-            word(node);
-            word(change.stage.entry().term.0);
-            word(change.stage.entry().index.0);
-            word(change.expires.map_or(u64::MAX, |at| at.since(now)));
-        }
-
-        let flags = [
-            was_member,
-            self.knows_removal,
-            self.other_incarnation,
-            self.addressed,
-            self.needs_data,
-        ];
-        flags.into_iter().for_each(|flag| word(u64::from(flag)));
-        word(u64::from(self.unannounced) | (u64::from(self.needs_install) << 1));
-        word(self.stubs.0);
-        word(self.witness_from.map_or(0, |at| at.0));
-        word(self.data_gate.map_or(0, |at| at.0));
     }
 }

@@ -3,7 +3,6 @@
 /// A member's role among the old and the new voters of a configuration, as bit flags, so that
 /// counting a quorum need not search the member lists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Seat(u8);
 
 impl Seat {

@@ -10,7 +10,6 @@ use crate::{
     error::Rejected,
     input::{Changed, Input},
     node::{Node, lifecycle::operation},
-    options::Revision,
     requests::group::{Bootstrap, BootstrapError, Leftover, Unfit},
     snapshot::meta::SnapshotMeta,
     types::{
@@ -73,8 +72,7 @@ impl Node {
         // The group's leader may reach an initial voter first, and then fail before it has sent the
         // snapshot. The group would lack this node's vote.
         let has_only_learned_term = hard.cluster == self.cluster_id(bootstrap)
-            && hard.vote.is_none()
-            && self.options.revision > Revision::First;
+            && hard.vote.is_none();
 
         // There is no need to check for a log or snapshot, because either implies a configuration.
         if hard.term > Term::ZERO && !has_only_learned_term {

@@ -10,8 +10,7 @@ impl Node {
     /// Divides `retained_bytes_max` among this group and `others` on the same host. The entries that
     /// are written during a snapshot transfer keep the whole limit, so that the peer can catch up.
     #[cfg(feature = "rsm")]
-    #[doc(hidden)]
-    pub fn share_retention_with(&mut self, others: u32) {
+    pub(crate) fn share_retention_with(&mut self, others: u32) {
         self.snapshots.other_groups = others;
     }
 
@@ -34,8 +33,7 @@ impl Node {
     /// Shrinks the cache towards `bytes_max`. It keeps the entries that the state machine or a
     /// responsive member still needs.
     #[cfg(feature = "rsm")]
-    #[doc(hidden)]
-    pub fn shrink_cache(&mut self, bytes_max: u64) {
+    pub(crate) fn shrink_cache(&mut self, bytes_max: u64) {
         let entries_max = bytes_max / ENTRY_BYTES;
         if self.log.tail().is_within(entries_max, bytes_max) {
             return;

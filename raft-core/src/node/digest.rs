@@ -184,7 +184,7 @@ fn add_peer(digest: &mut Digest, peer: &Peer, is_leader: bool) {
     ));
     let Removal { departure, notify_at } = &**removal;
     digest.add(departure);
-    digest.add(&notify_at.0.get());
+    digest.add(&notify_at.get());
     if is_leader {
         digest.whole(&(declined_transfer, caught_up, applied, counts_from));
         digest.add(progress);
@@ -240,7 +240,7 @@ digest_fields!(Handover { authorised, void, refused: whole, watched });
 digest_fields!(WatchedTransfer { ticket: whole, to, deadline });
 
 digest_fields!(Promise { ns, at });
-digest_fields!(Departure { index, decided_round, until, in_higher_term: whole });
+digest_fields!(Departure { index, decided_round, until, in_higher_term });
 digest_fields!(OutgoingSnapshot { number, meta: whole, again_at, standstill });
 digest_fields!(Standstill { commit, since });
 digest_fields!(StoredLog { index, sent, resend_at, standstill });
@@ -309,11 +309,11 @@ impl Digested for SnapshotSupply {
             requests,
             failures,
         ));
-        let (matched, since) = &matched_since.0;
+        let (matched, since) = matched_since;
         digest.whole(&(replaced_by, applied_earlier, failed_transfer, proof_round, matched));
         digest.deadline(after);
         digest.unless_zero(since);
-        digest.add(&stored_log.0);
+        digest.add(stored_log);
     }
 }
 

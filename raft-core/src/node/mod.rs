@@ -12,8 +12,6 @@ pub(crate) mod digest;
 pub(crate) mod due;
 pub(crate) mod election;
 pub(crate) mod fast;
-#[cfg(feature = "postcard")]
-pub(crate) mod hints;
 pub(crate) mod idle;
 pub(crate) mod invariant;
 pub(crate) mod lifecycle;
@@ -23,7 +21,6 @@ pub(crate) mod outbox;
 mod pace;
 pub(crate) mod read;
 pub(crate) mod receive;
-pub(crate) mod recording_digest;
 pub(crate) mod recovery;
 pub(crate) mod replicate;
 pub(crate) mod role;
@@ -33,8 +30,6 @@ pub(crate) mod snapshot;
 pub(crate) mod stall;
 pub(crate) mod state;
 pub(crate) mod status;
-#[cfg(feature = "serde")]
-pub(crate) mod stored;
 pub(crate) mod timer;
 pub(crate) mod transfer;
 pub(crate) mod validate;
@@ -104,8 +99,6 @@ use crate::{
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(from = "stored::StoredNode", into = "stored::StoredNode"))]
 // `repr(C)` keeps the fields in this order: first those that an idle tick reads, then those that
 // replication needs. With ten thousand idle groups, every cache line avoided saves time.
 #[repr(C)]

@@ -10,8 +10,6 @@ use crate::output::Output;
 
 /// A FIFO queue of outputs.
 #[derive(Clone, Debug, Default)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(from = "Vec<Output>", into = "Vec<Output>"))]
 pub(crate) struct Outbox {
     /// The storage. The slots in `first..end` are occupied.
     slots: Vec<Option<Output>>,
@@ -86,21 +84,6 @@ impl PartialEq for Outbox {
 }
 
 impl Eq for Outbox {}
-
-#[cfg(feature = "serde")]
-impl From<Vec<Output>> for Outbox {
-    fn from(outputs: Vec<Output>) -> Self {
-        let end = u32::try_from(outputs.len()).unwrap_or(u32::MAX);
-        Self { slots: outputs.into_iter().map(Some).collect(), first: 0, end }
-    }
-}
-
-#[cfg(feature = "serde")]
-impl From<Outbox> for Vec<Output> {
-    fn from(outbox: Outbox) -> Self {
-        outbox.slots.into_iter().flatten().collect()
-    }
-}
 
 #[cfg(test)]
 mod tests {

@@ -5,7 +5,7 @@
 //! before the leader can commit, so the members would never come to agree.
 
 use crate::{
-    membership::markers::Markers, node::Node, options::Revision, settings::Settings, types::NodeId,
+    membership::markers::Markers, node::Node, settings::Settings, types::NodeId,
 };
 
 /// The shortest and the longest election timeout.
@@ -82,10 +82,8 @@ impl Node {
         }
     }
 
-    /// Returns the settings above the commit index. `Revision::First` ignored them, and its
-    /// recordings must replay unchanged.
+    /// Returns the settings above the commit index.
     fn pending_settings(&self) -> impl Iterator<Item = &Settings> {
-        let pending = self.markers.settings.iter().map(|(_, settings)| settings);
-        pending.filter(|_| self.options.revision > Revision::First)
+        self.markers.settings.iter().map(|(_, settings)| settings)
     }
 }

@@ -15,7 +15,6 @@ use crate::{
         Node,
         validate::{check_message, is_from_candidate, is_from_leader},
     },
-    options::Revision,
     peer::{Peer, progress::Progress},
     role::state::RoleState,
     types::{BootId, ClusterId, Incarnation, NUMBER_MAX, NodeId, Role, Term},
@@ -81,13 +80,10 @@ impl Node {
     fn on_replacement_heard(&mut self, envelope: &Envelope) {
         let RoleState::Leader(leader) = &self.role else { return };
         let round = leader.round;
-        let revision = self.options.revision;
         let Some(peer) = self.peer_mut(envelope.from) else { return };
 
         peer.progress.supply.replaced_by = envelope.from_incarnation;
-        if revision > Revision::First {
             peer.doubt_disk(round);
-        }
         self.changed(Changed::PROGRESS);
     }
 
@@ -166,7 +162,6 @@ impl Node {
             && check_message(&envelope.message, envelope.term).is_ok();
 
         if should_notify {
-            let revision = self.options.revision;
             self.admit_non_member(from);
             if let Some(peer) = self.peer_mut(from)
                 && peer.incarnation != envelope.from_incarnation
@@ -174,7 +169,6 @@ impl Node {
                 peer.reset_for_incarnation(
                     envelope.from_incarnation,
                     Progress::default(),
-                    revision,
                 );
             }
             self.queue_not_member(from, envelope.term, last);
@@ -255,18 +249,15 @@ impl Node {
     /// acknowledgements count, still apply and are kept.
     fn reset_peer(&mut self, from: NodeId, incarnation: Incarnation) {
         let last = self.log.last_index();
-        let revision = self.options.revision;
         self.leave_fast_path();
         if let Some(peer) = self.peer_mut(from) {
             let Peer { content, counts_from, .. } = *peer;
             let distrusted_round = peer.progress.supply.distrusted_round;
-            peer.reset_for_incarnation(incarnation, Progress::start(last), revision);
+            peer.reset_for_incarnation(incarnation, Progress::start(last));
             peer.content = content;
             peer.counts_from = counts_from;
             peer.incarnation_unlisted = true;
-            if revision > Revision::First {
                 peer.distrust_rounds_upto(distrusted_round);
-            }
         }
     }
 

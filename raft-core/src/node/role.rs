@@ -6,18 +6,16 @@
 use alloc::{boxed::Box, collections::VecDeque};
 
 use crate::{
-    base::cached::Cached,
     error::{HaltReason, ReadFailure, UnknownReason},
     input::Changed,
     log::{Entry, EntryKind},
     node::Node,
-    options::Revision,
     output::Outcome,
     requests::proposal::DeferredRefusal,
     role::{
         clock::LeaderClock,
         heard::KnownCommit,
-        state::{Leader, RoleState},
+        state::{Rivalry, Leader, RoleState},
         transfer::AbortedTransfers,
     },
     types::{LogIndex, NodeId, Role, Term},
@@ -176,7 +174,7 @@ impl Node {
         self.enter_term(term.max(min_term));
         let own_id = self.hard.node;
         self.hard.change(&mut self.writes).vote = Some(own_id);
-        self.enter_role(RoleState::Candidate(Cached::default()));
+        self.enter_role(RoleState::Candidate(Rivalry::default()));
         self.counters.elections_started = self.counters.elections_started.saturating_add(1);
         self.leader = None;
 
@@ -260,10 +258,8 @@ impl Node {
             elected_in_ns: self.now.since(self.role_since),
         })));
         self.leader = Some(self.hard.node);
-        if self.options.revision > Revision::First {
             self.election.waited = false;
             self.election.slow_losses = 0;
-        }
         self.verified = LogIndex::ZERO;
         self.answer.reset();
         self.changed(Changed::ROLE);
@@ -294,10 +290,6 @@ impl Node {
     /// Returns whether other nodes may hold settings of this group. That includes former members,
     /// because they can be added again with their disks.
     fn shares_settings(&self) -> bool {
-        if self.options.revision == Revision::First {
-            return self.has_other_voters();
-        }
-
         // An installed snapshot may have replaced the entries that changed the members. A configuration
         // at index 1 is the initial one.
         let may_have_changed_members = self.markers.newest.index > LogIndex::ZERO

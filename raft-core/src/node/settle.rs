@@ -49,6 +49,7 @@ impl Node {
         self.take_if_due();
         self.compact_if_due();
         self.count_backlog();
+        self.forget_replaced_entries();
 
         self.announce_lifecycle();
         if !self.requests.ended.is_empty() {

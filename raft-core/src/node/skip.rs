@@ -19,7 +19,6 @@ use crate::{
         skips::{Skip, decode_skip, encode_skip},
     },
     node::{Node, lifecycle::operation},
-    options::Revision,
     output::Outcome,
     peer::Peer,
     requests::{proposal::DeferredRefusal, service::SkipError},
@@ -333,9 +332,7 @@ impl Node {
         // does not wait if that snapshot ends between an entry and its skip, and so cannot be sent.
         let is_futile = self.is_overdue() || self.skips.straddle(self.snapshots.newest_index());
 
-        // `Revision::First` always waited, and its recordings must replay unchanged.
         is_futile
-            && self.options.revision > Revision::First
             && self.skips.blocks_snapshot(self.machine.emitted, self.commit)
     }
 
@@ -350,8 +347,7 @@ impl Node {
     /// halts or disables itself in [`Self::decide_skips`] when the skip commits.
     pub(crate) fn commit_to_report(&self, peer: &Peer, end: LogIndex) -> LogIndex {
         let RoleState::Leader(leader) = &self.role else { return self.commit };
-        // `Revision::First` never withheld the index, and its recordings must replay unchanged.
-        if !self.skips.straddle(end) || self.options.revision == Revision::First {
+        if !self.skips.straddle(end) {
             return self.commit;
         }
 

@@ -10,14 +10,12 @@
 
 use crate::{
     base::{
-        cached::Cached,
         digest::{Digest, Digested},
         lazy::Empty,
     },
     error::Rejected,
     input::Capacity,
     node::{Node, transfer::full::GivingWay},
-    options::Revision,
     peer::Peer,
     role::state::RoleState,
     status::Stall,
@@ -30,7 +28,6 @@ const OVERTAKEN_DIVISOR: u64 = 4;
 
 /// A period during which work of one kind is pending and none has completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct StallTimer {
     /// The progress counter at the start of the period.
     done: u64,
@@ -38,7 +35,6 @@ pub(crate) struct StallTimer {
     /// Whether the period has lasted long enough to count as a stall.
     hangs: bool,
     /// The time since which another member has been ahead of this node.
-    #[cfg_attr(feature = "serde", serde(default))]
     overtaken: Option<Instant>,
 }
 
@@ -105,7 +101,6 @@ impl Work {
 /// One work item at a time is timed from emission to completion, which includes the time spent
 /// queued behind earlier items.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct LatencyEstimate {
     /// The sequence number of the item being timed, or 0 for none.
     timed: u64,
@@ -177,43 +172,27 @@ impl LatencyEstimate {
     fn open_since(&self, work: Work) -> Option<Instant> {
         (self.timed > work.done && self.timed <= work.emitted).then_some(self.from)
     }
-
-    fn fold(&self, work: Work, now: Instant, mut word: impl FnMut(u64)) {
-        if *self != Self::NONE {
-            for number in [self.timed.saturating_sub(work.done), self.last_ns, self.both_ns] {
-                word(number);
-            }
-            word(now.since(self.from));
-        }
-    }
 }
 
 /// The node's observations of its own disk and state machine, for stall detection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Watchdog {
     pub(crate) disk: Option<StallTimer>,
     pub(crate) machine: Option<StallTimer>,
     /// The period during which the driver has reported its storage as full.
     pub(super) store: Option<StallTimer>,
-    /// The node's attempts during that period to let another voter lead. They are not serialized,
-    /// because the stored form of a node cannot gain a field.
-    #[cfg_attr(feature = "serde", serde(skip))]
-    pub(super) giving_way: Cached<GivingWay>,
+    /// The node's attempts during that period to let another voter lead.
+    pub(super) giving_way: GivingWay,
     /// The expected latency of the slower of disk and state machine in nanoseconds, or 0 if neither
     /// is slow.
     longest_ns: u64,
     /// The time at which the latency estimates expire, unless another slow item extends it.
-    #[cfg_attr(feature = "serde", serde(default))]
     longest_until: Instant,
     /// A write throttle, set while a member is catching up and the log retained for it is nearly
     /// full. Once the total bytes emitted for applying reach this value, proposals are rejected
     /// until the next heartbeat.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) writes_upto: Option<u64>,
-    #[cfg_attr(feature = "serde", serde(default, rename = "disk_takes"))]
     disk_latency: LatencyEstimate,
-    #[cfg_attr(feature = "serde", serde(default, rename = "machine_takes"))]
     machine_latency: LatencyEstimate,
 }
 
@@ -222,7 +201,7 @@ impl Empty for Watchdog {
         disk: None,
         machine: None,
         store: None,
-        giving_way: Cached(GivingWay::NONE),
+        giving_way: GivingWay::NONE,
         longest_ns: 0,
         longest_until: Instant(0),
         writes_upto: None,
@@ -330,7 +309,7 @@ impl Node {
             StallTimer::observe(watchdog.machine, machine, peer_applied_more, now, machine_ns);
         watchdog.store = StallTimer::observe(watchdog.store, store, false, now, base_timeout_ns);
         if watchdog.store.is_none() {
-            watchdog.giving_way = Cached(GivingWay::NONE);
+            watchdog.giving_way = GivingWay::NONE;
         }
         self.watchdog.free_if_empty();
 
@@ -346,7 +325,6 @@ impl Node {
 
         overtaken_at.is_some_and(|at| self.now.since(at) >= self.default_stall_timeout())
             && self.peers.iter().any(|peer| peer.seat.may_lead() && is_ahead(peer))
-            && self.options.revision > Revision::First
     }
 
     pub(crate) fn default_stall_timeout(&self) -> u64 {
@@ -391,28 +369,6 @@ impl Node {
     pub(crate) fn waits_for_own_work(&self) -> bool {
         let Stalls { disk, machine, .. } = self.stalls();
         (disk || machine) && !self.may_be_only_winner()
-    }
-
-    /// Passes the stall detection state that affects future behaviour to the hash function `word`.
-    pub(crate) fn fold_watchdog(&self, now: Instant, mut word: impl FnMut(u64)) {
-        let watchdog = &*self.watchdog;
-        for timer in [watchdog.disk, watchdog.machine, watchdog.store] {
-            word(timer.map_or(u64::MAX, |timer| now.since(timer.since)));
-            word(timer.map_or(0, |timer| u64::from(timer.hangs)));
-            if let Some(at) = timer.and_then(|timer| timer.overtaken) {
-                word(now.since(at));
-            }
-        }
-
-        word(watchdog.longest_ns);
-        if watchdog.longest_ns > 0 {
-            word(watchdog.longest_until.since(now));
-        }
-        word(watchdog.writes_upto.unwrap_or(u64::MAX));
-
-        let [writes, applies] = self.work();
-        watchdog.disk_latency.fold(writes, now, &mut word);
-        watchdog.machine_latency.fold(applies, now, &mut word);
     }
 
     /// Returns, for the disk, the state machine and the storage capacity, whether each was stalled
@@ -472,7 +428,7 @@ impl Digested for Watchdog {
             disk,
             machine,
             store,
-            giving_way: Cached(giving_way),
+            giving_way,
             longest_ns,
             longest_until,
             writes_upto,

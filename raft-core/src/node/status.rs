@@ -1,6 +1,6 @@
 //! Read-only accessors for a node's state.
 
-use alloc::vec::Vec;
+use alloc::{sync::Arc, vec::Vec};
 
 use crate::{
     error::{HaltReason, Rejected},
@@ -13,7 +13,7 @@ use crate::{
     settings::Settings,
     snapshot::meta::SnapshotMeta,
     status::{Counters, Look, PeerStatus, Queues, Status},
-    types::{LogIndex, LogPosition, NodeId, Origin, Role, Term},
+    types::{Incarnation, Instant, LogIndex, LogPosition, NodeId, Origin, Role, Term},
 };
 
 impl Node {
@@ -54,7 +54,7 @@ impl Node {
             durable: self.writes.durable(),
             verified: self.verified,
             commit: self.commit,
-            known_commit: self.commit.max(self.heard.commit),
+            known_commit: self.known_commit(),
             applied: self.machine.applied,
             configuration: self.configuration.clone(),
             configuration_index,
@@ -85,7 +85,7 @@ impl Node {
     #[doc(hidden)]
     #[must_use]
     pub fn lag_ns(&self) -> u64 {
-        if self.machine.applied >= self.commit.max(self.heard.commit) {
+        if self.machine.applied >= self.known_commit() {
             return 0;
         }
         self.heard.age_ns(self.now, self.machine.applied).unwrap_or(u64::MAX)
@@ -93,7 +93,7 @@ impl Node {
 
     /// Returns the nodes that have granted a vote or pre-vote in the current election, in ascending
     /// order.
-    fn votes(&self) -> Vec<NodeId> {
+    pub(crate) fn votes(&self) -> Vec<NodeId> {
         let is_campaigning =
             matches!(self.role, RoleState::PreCandidate { .. } | RoleState::Candidate(_));
         if !is_campaigning || self.halted.is_some() {
@@ -163,6 +163,29 @@ impl Node {
     /// called, the next accepted step reports them.
     pub fn take_settled(&mut self) -> Accepted {
         core::mem::take(&mut self.accepted)
+    }
+
+    /// Returns whether the next poll may emit an output or change the node's visible state.
+    pub(crate) fn has_work(&self) -> bool {
+        self.unsettled || !self.outbox.is_empty()
+    }
+
+    /// Returns the latest time that the driver has passed to this node.
+    pub(crate) const fn latest_time(&self) -> Instant {
+        self.now
+    }
+
+    pub(crate) const fn own_incarnation(&self) -> Incarnation {
+        self.hard.get().incarnation
+    }
+
+    /// Returns the highest commit index that this node knows of, which may be beyond its log.
+    pub(crate) fn known_commit(&self) -> LogIndex {
+        self.commit.max(self.heard.commit)
+    }
+
+    pub(crate) fn shared_options(&self) -> Arc<Options> {
+        Arc::clone(&self.options)
     }
 
     /// Returns this node's id.

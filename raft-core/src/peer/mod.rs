@@ -18,7 +18,6 @@ use crate::{
     },
     membership::seat::Seat,
     message::{Envelope, Message, PreVoteReply},
-    options::Revision,
     peer::{
         progress::{Progress, ProgressState},
         silence::Silence,
@@ -28,7 +27,6 @@ use crate::{
 
 /// The replies that are waiting to be sent to a peer in the current term.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct PendingReplies {
     /// The pending vote reply: whether the vote is granted.
     pub(crate) vote: Option<bool>,
@@ -43,7 +41,6 @@ pub(crate) struct PendingReplies {
     pub(crate) need_snapshot: Option<u64>,
     /// The incarnation that last sent a request as leader or candidate, if it differs from the one
     /// on record, and otherwise 0.
-    #[cfg_attr(feature = "serde", serde(rename = "life"))]
     pub(crate) incarnation: Incarnation,
 }
 
@@ -61,7 +58,6 @@ impl Empty for PendingReplies {
 /// A voter's promise to this leader not to help elect another node for some time. The leader's
 /// lease rests on these promises.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Promise {
     /// How long the voter has promised not to elect another leader, in nanoseconds.
     pub(crate) ns: u64,
@@ -85,7 +81,6 @@ impl Empty for Promise {
 
 /// Another node: a member, or a non-member that has sent a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 // `repr(C)` keeps the frequently used fields first, as in `Node`.
 #[repr(C)]
 pub(crate) struct Peer {
@@ -96,7 +91,6 @@ pub(crate) struct Peer {
     /// The peer's role in the active configuration. Empty for a non-member.
     pub(crate) seat: Seat,
     /// The form in which the peer is sent entries.
-    #[cfg_attr(feature = "serde", serde(rename = "diet"))]
     pub(crate) content: Content,
     /// Whether a vote or pre-vote request must be sent to the peer or, by a leader, a removal notice.
     pub(crate) request_due: bool,
@@ -104,44 +98,35 @@ pub(crate) struct Peer {
     pub(crate) granted: Option<bool>,
     /// Whether the peer is a learner for which the configuration lists no incarnation, so that the
     /// highest incarnation that responds is accepted.
-    #[cfg_attr(feature = "serde", serde(default, rename = "unstated"))]
     pub(crate) incarnation_unlisted: bool,
     /// Whether the peer has declined a leadership transfer, or ignored its `TimeoutNow`, since the
     /// leader last ran out of targets.
-    #[cfg_attr(feature = "serde", serde(default, rename = "unwilling"))]
     pub(crate) declined_transfer: bool,
     /// While leading: at some heartbeat the peer had acknowledged everything that was committed, so it
-    /// can vote. It is not serialized, because the stored form of a node cannot gain a field.
-    #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) caught_up: Cached<bool>,
+    /// can vote.
+    pub(crate) caught_up: bool,
     /// Whether a disk with this id has been a witness. A leader clears the flag at a heartbeat once the
-    /// peer has the data. Like `caught_up`, it is not serialized.
-    #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) may_hold_stubs: Cached<bool>,
+    /// peer has the data.
+    pub(crate) may_hold_stubs: bool,
     /// The replication progress. Valid only on a leader.
     pub(crate) progress: Progress,
     /// Whether the peer is responsive. Valid only on a leader.
-    #[cfg_attr(feature = "serde", serde(rename = "quiet"))]
     pub(crate) silence: Silence,
     /// The applied index that the peer has reported. It falls if the peer restarts.
     pub(crate) applied: LogIndex,
     /// When the peer's last reply in this leader's term arrived. A request for a snapshot clears
     /// the time, and `Input::Resume` may advance it.
-    #[cfg_attr(feature = "serde", serde(rename = "heard_at"))]
     pub(crate) replied_at: OptionalInstant,
     /// The allocation of the peer's latest reply, which is reused for the next append.
-    #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) spare: Cached<Option<Box<Envelope>>>,
     /// On a leader, an index at or above the configuration that made the peer a data member. A
     /// lower match index does not count towards quorums, because the peer may not know yet that it
     /// must store data instead of stubs.
     pub(crate) counts_from: LogIndex,
-    #[cfg_attr(feature = "serde", serde(rename = "owed"))]
     pub(crate) replies: Lazy<PendingReplies>,
     /// Of the peer's promises not to elect another leader, the one that expires last. It counts
     /// from the start of the heartbeat round that the peer acknowledged.
     pub(crate) promise: Lazy<Promise>,
-    #[cfg_attr(feature = "serde", serde(rename = "departing"))]
     pub(crate) removal: Lazy<Removal>,
 }
 
@@ -177,8 +162,8 @@ impl Peer {
             progress: Progress::default(),
             promise: Lazy::default(),
             applied: LogIndex::ZERO,
-            caught_up: Cached(false),
-            may_hold_stubs: Cached(false),
+            caught_up: false,
+            may_hold_stubs: false,
             replied_at: OptionalInstant::NONE,
             content: Content::Full,
             counts_from: LogIndex::ZERO,
@@ -216,7 +201,7 @@ impl Peer {
     /// Lowers the applied index and remembers how high it was.
     #[cold]
     fn lower_applied(&mut self, applied: LogIndex) {
-        self.progress.supply.applied_earlier = Cached(self.highest_applied());
+        self.progress.supply.applied_earlier = self.highest_applied();
         self.applied = applied;
     }
 
@@ -234,10 +219,10 @@ impl Peer {
         // unknown. The highest one stays valid. Storing it allocates `supply`, so 0 is not stored.
         self.applied = LogIndex::ZERO;
         if highest_applied > LogIndex::ZERO {
-            self.progress.supply.applied_earlier = Cached(highest_applied);
+            self.progress.supply.applied_earlier = highest_applied;
         }
 
-        self.caught_up = Cached(false);
+        self.caught_up = false;
         self.declined_transfer = false;
         self.request_due = false;
         self.promise.forget();
@@ -249,26 +234,26 @@ impl Peer {
     pub(crate) fn forget_applied(&mut self) {
         self.applied = LogIndex::ZERO;
         if let Some(supply) = self.progress.supply.allocated() {
-            supply.applied_earlier = Cached::default();
+            supply.applied_earlier = LogIndex::ZERO;
         }
     }
 
     /// The highest index that the peer has reported as applied since [`Peer::forget_applied`]. A
     /// restart does not undo that the peer ran those entries and knew them to be committed.
     pub(crate) fn highest_applied(&self) -> LogIndex {
-        self.applied.max(self.progress.supply.applied_earlier.0)
+        self.applied.max(self.progress.supply.applied_earlier)
     }
 
     /// Records that an empty or different disk has replied to `round` in the peer's place.
     pub(crate) fn doubt_disk(&mut self, round: u64) {
-        let proof_round = &mut self.progress.supply.proof_round.0;
+        let proof_round = &mut self.progress.supply.proof_round;
         *proof_round = round.saturating_add(1).max(*proof_round);
     }
 
     /// Returns whether the peer's disk is in doubt. The reply that raised the doubt may merely have
     /// been late, so the acknowledgement of a later round ends it.
     pub(crate) fn seems_wiped(&self) -> bool {
-        self.progress.acked_round < self.progress.supply.proof_round.0
+        self.progress.acked_round < self.progress.supply.proof_round
     }
 
     /// Returns the incarnation of a replacement disk that has responded under this peer's id, while
@@ -280,7 +265,7 @@ impl Peer {
 
     /// Returns whether this is a removed peer that is known to be in a higher term than its leader.
     pub(crate) fn departs_in_higher_term(&self) -> bool {
-        self.removal.departure.is_some_and(|departure| departure.in_higher_term.0)
+        self.removal.departure.is_some_and(|departure| departure.in_higher_term)
     }
 
     /// Returns the departure for mutation, without allocating if there is none.
@@ -319,14 +304,11 @@ impl Peer {
             && !self.silence.is_silent()
     }
 
-    /// Returns whether the peer is or last was a witness, and may speak protocol level 0. When such a
-    /// peer becomes a data member, its snapshot request is indistinguishable from that of a wiped disk.
-    pub(crate) fn may_be_level_0_witness(&self, revision: Revision) -> bool {
-        let acknowledged = self.progress.matched > LogIndex::ZERO;
-        let replied_at_level_0 = acknowledged && self.highest_applied() == LogIndex::ZERO;
-
-        // Any witness may have been downgraded since its last reply, which the first revision ignored.
-        self.content != Content::Full && (replied_at_level_0 || revision > Revision::First)
+    /// Returns whether the peer is or last was a witness, and so may speak protocol level 0: any witness
+    /// may have been downgraded since its last reply. When such a peer becomes a data member, its
+    /// snapshot request is indistinguishable from that of a wiped disk.
+    pub(crate) fn may_be_level_0_witness(&self) -> bool {
+        self.content != Content::Full
     }
 
     /// Resets the peer for a new incarnation or a new membership under the same id. `incarnation` is
@@ -339,9 +321,8 @@ impl Peer {
         &mut self,
         incarnation: Incarnation,
         progress: Progress,
-        revision: Revision,
     ) {
-        let former = self.former_disk(revision);
+        let former = self.former_disk();
         let may_hold_stubs = self.may_hold_stubs;
         self.end_departure();
         let removal = if self.seat.is_member() { Lazy::default() } else { take(&mut self.removal) };
@@ -360,14 +341,14 @@ impl Peer {
 
     /// Returns the latest disk of this peer that has acknowledged entries, and whose request for a
     /// snapshot would therefore show that it was wiped.
-    fn former_disk(&self, revision: Revision) -> Option<FormerDisk> {
-        if self.may_be_level_0_witness(revision) {
+    fn former_disk(&self) -> Option<FormerDisk> {
+        if self.may_be_level_0_witness() {
             return None;
         }
 
         // The acknowledgement of a first snapshot names no round, so it cannot be ordered against the
         // requests for that snapshot.
-        let is_dated = self.progress.acked_round > 0 || revision == Revision::First;
+        let is_dated = self.progress.acked_round > 0;
         let disk = if self.counted_match() > LogIndex::ZERO && is_dated {
             FormerDisk { incarnation: self.incarnation, acked_round: self.progress.acked_round }
         } else {
@@ -446,26 +427,22 @@ struct FormerDisk {
     acked_round: u64,
 }
 
-/// The state with which a leader tells a former member of its removal. Only the departure is serialized,
-/// because the stored form of a node cannot gain a field.
+/// The state with which a leader tells a former member of its removal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
 pub(crate) struct Removal {
     /// Set while this leader replicates to the peer.
     pub(crate) departure: Option<Departure>,
     /// The time from which a leader notifies the peer, unless the peer has confirmed its removal.
-    #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) notify_at: Cached<OptionalInstant>,
+    pub(crate) notify_at: OptionalInstant,
 }
 
 impl Empty for Removal {
     const EMPTY: &'static Self =
-        &Self { departure: None, notify_at: Cached(OptionalInstant::NONE) };
+        &Self { departure: None, notify_at: OptionalInstant::NONE };
 }
 
 /// The state of a removed peer that the leader keeps replicating to until it knows of its removal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Departure {
     /// The index that the peer must reach: that of the configuration that removed it, or the commit
     /// index at which the leader resumed replicating to it.
@@ -475,10 +452,8 @@ pub(crate) struct Departure {
     pub(crate) decided_round: u64,
     /// The time at which the leader stops sending regardless.
     pub(crate) until: Instant,
-    /// Whether the peer is in a higher term, so that it takes only the commit index from an append. It is
-    /// not serialized, because the stored form of a node cannot gain a field.
-    #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) in_higher_term: Cached<bool>,
+    /// Whether the peer is in a higher term, so that it takes only the commit index from an append.
+    pub(crate) in_higher_term: bool,
 }
 
 impl Departure {
@@ -488,7 +463,6 @@ impl Departure {
 
 /// The form in which a peer is sent entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) enum Content {
     /// Complete entries.
     #[default]
@@ -500,6 +474,5 @@ pub(crate) enum Content {
     Nothing,
     /// Complete entries, but only up to the limit for witnesses. The change that makes the peer a
     /// witness is uncommitted here, but the peer may already know it to be committed.
-    #[cfg_attr(feature = "serde", serde(rename = "Copied"))]
     FullUptoStubs,
 }

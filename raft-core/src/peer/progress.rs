@@ -30,17 +30,8 @@ pub enum ProgressState {
     Snapshot,
 }
 
-/// Deserializes a window size that may have been stored as a wider integer, saturating at
-/// `u16::MAX`.
-#[cfg(feature = "serde")]
-fn window<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u16, D::Error> {
-    let stored = <u64 as serde::Deserialize>::deserialize(from)?;
-    Ok(u16::try_from(stored).unwrap_or(u16::MAX))
-}
-
 /// The replication progress of one peer under the current leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Progress {
     pub(crate) state: ProgressState,
     /// The index of the next entry to send (`nextIndex`).
@@ -53,7 +44,6 @@ pub(crate) struct Progress {
     /// The latest heartbeat round sent to the peer.
     pub(crate) sent_round: u64,
     /// The highest commit index sent to the peer.
-    #[cfg_attr(feature = "serde", serde(rename = "told_commit"))]
     pub(crate) sent_commit: LogIndex,
     /// Whether a probe is in flight.
     pub(crate) probing: bool,
@@ -63,15 +53,12 @@ pub(crate) struct Progress {
     /// A rejection resets it to one, and each advance of the match index doubles it. Otherwise a
     /// peer that drops messages, or a network that reorders them, would cause a whole window to be
     /// resent for each rejection.
-    #[cfg_attr(feature = "serde", serde(deserialize_with = "window"))]
     window: u16,
     /// An estimate of how many unacknowledged entries the peer can buffer, or 0 for no limit beyond
     /// the options. Repeated rejections suggest that the peer has a smaller cache than the leader,
     /// and halve it. Each advance of the match index increases it.
-    #[cfg_attr(feature = "serde", serde(default))]
     room: u16,
     /// The number of rejections since the peer last accepted a whole append.
-    #[cfg_attr(feature = "serde", serde(default))]
     refusals: u8,
     /// The pending read of uncached entries for this peer.
     pub(crate) fetch: Lazy<Fetch>,
@@ -178,7 +165,7 @@ impl Progress {
     #[cold]
     fn on_sent_before_snapshot(&mut self, last: LogIndex) {
         self.probing = true;
-        if let Some(log) = &mut self.supply.stored_log.0 {
+        if let Some(log) = &mut self.supply.stored_log {
             log.sent = last;
         }
     }

@@ -7,7 +7,6 @@ use crate::{base::digest::digest_fields, types::Instant};
 
 /// The responsiveness of a peer, and the probe schedule while it is unresponsive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Silence {
     /// The start of the response timeout: the peer's last reply, or the first round after it had
     /// acknowledged all earlier ones.
@@ -56,13 +55,6 @@ impl Silence {
             self.distance = self.distance.saturating_mul(2).clamp(1, interval_max);
             self.due = true;
         }
-    }
-
-    pub(crate) fn fold(&self, now: Instant, mut word: impl FnMut(u64)) {
-        for number in [self.distance, self.left, u16::from(self.due)] {
-            word(u64::from(number));
-        }
-        word(now.since(self.since));
     }
 }
 

@@ -1,40 +1,32 @@
 //! The leader's record of the snapshots that a peer needs and has been sent.
 
 use crate::{
-    base::{cached::Cached, lazy::Empty},
+    base::{lazy::Empty},
     snapshot::meta::SnapshotMeta,
     types::{Incarnation, Instant, LogIndex},
 };
 
 /// A peer's snapshot requirements, transfer history and retry state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct SnapshotSupply {
     /// The index that a snapshot must exceed to help the peer, or 0 for any snapshot.
     pub(crate) above: LogIndex,
     /// The index of the newest snapshot delivered in this term, or 0. If the peer asks again, that
     /// snapshot did not help.
-    #[cfg_attr(feature = "serde", serde(rename = "given"))]
     pub(crate) delivered: LogIndex,
     /// The index of the snapshot after which the log is retained for this peer. It is 0 once the
     /// peer has caught up, the transfer has failed, or the log has been compacted anyway.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) from: LogIndex,
     /// The index of the newest snapshot sent in this term. Unlike `from`, it is never reset.
-    #[cfg_attr(feature = "serde", serde(default, rename = "brought"))]
     pub(crate) sent: LogIndex,
     /// The incarnation that had acknowledged entries before the peer was removed, or 0 for none.
-    #[cfg_attr(feature = "serde", serde(default, rename = "held"))]
     pub(crate) former_incarnation: Incarnation,
     /// The latest round that the peer had acknowledged when it was removed, or that had ended when it
     /// was added. Replies to that or earlier rounds say nothing about its disk now.
-    #[cfg_attr(feature = "serde", serde(default, rename = "left_in"))]
     pub(crate) distrusted_round: u64,
     /// Whether the peer has returned under `former_incarnation` with an empty disk.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) emptied: bool,
     /// The number of snapshot requests received while an `InstallMeta` message was outstanding.
-    #[cfg_attr(feature = "serde", serde(rename = "asked"))]
     pub(crate) requests: u32,
     /// The earliest time at which another snapshot may be sent.
     pub(crate) after: Instant,
@@ -43,27 +35,20 @@ pub(crate) struct SnapshotSupply {
     pub(crate) failures: u32,
     /// The incarnation of the latest different disk that has responded under this peer's id, or 0
     /// for none. It is cleared when the peer replies after it has been unresponsive.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) replaced_by: Incarnation,
     /// The highest applied index that the peer reported before it restarted or this node became
-    /// leader. It is not serialized, because the stored form of a node cannot gain a field.
-    #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) applied_earlier: Cached<LogIndex>,
+    /// leader.
+    pub(crate) applied_earlier: LogIndex,
     /// The peer's match index and the time since which it has not risen. Updated only while a change
-    /// waits for this peer to store a copy of the data, and not serialized.
-    #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) matched_since: Cached<(LogIndex, Instant)>,
+    /// waits for this peer to store a copy of the data.
+    pub(crate) matched_since: (LogIndex, Instant),
     /// The number of the latest leadership transfer that the peer declined or let time out, or 0.
-    /// It is not serialized.
-    #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) failed_transfer: Cached<u64>,
+    pub(crate) failed_transfer: u64,
     /// The round that the peer must acknowledge to show that it still has its disk, after an empty
-    /// or different disk has replied in its place. It is not serialized.
-    #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) proof_round: Cached<u64>,
-    /// The log that the peer has reported while it lacked data. It is not serialized.
-    #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) stored_log: Cached<Option<StoredLog>>,
+    /// or different disk has replied in its place.
+    pub(crate) proof_round: u64,
+    /// The log that the peer has reported while it lacked data.
+    pub(crate) stored_log: Option<StoredLog>,
 }
 
 impl SnapshotSupply {
@@ -74,12 +59,6 @@ impl SnapshotSupply {
         self.after = self.after.min(now.plus(pause));
         self.failures = 0;
         self.replaced_by = Incarnation::NONE;
-    }
-
-    /// Returns the number of repeated requests, capped just above the threshold beyond which it
-    /// makes no difference.
-    pub(crate) fn capped_requests(&self) -> u64 {
-        self.requests.min(REQUESTS_MAX.saturating_add(1)).into()
     }
 }
 
@@ -96,11 +75,11 @@ impl Empty for SnapshotSupply {
         after: Instant(0),
         failures: 0,
         replaced_by: Incarnation::NONE,
-        applied_earlier: Cached(LogIndex::ZERO),
-        failed_transfer: Cached(0),
-        proof_round: Cached(0),
-        stored_log: Cached(None),
-        matched_since: Cached((LogIndex::ZERO, Instant(0))),
+        applied_earlier: LogIndex::ZERO,
+        failed_transfer: 0,
+        proof_round: 0,
+        stored_log: None,
+        matched_since: (LogIndex::ZERO, Instant(0)),
     };
 }
 
@@ -110,16 +89,13 @@ pub(crate) const REQUESTS_MAX: u32 = 8;
 
 /// A snapshot transfer in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct OutgoingSnapshot {
     pub(crate) number: u64,
     pub(crate) meta: SnapshotMeta,
     /// When to repeat the `SendSnapshot` output with the same id, in case the driver dropped it.
     pub(crate) again_at: Instant,
-    /// The current standstill, as far as it falls into this transfer. It is not serialized, because
-    /// the stored form of a node cannot gain a field.
-    #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) standstill: Cached<Option<Standstill>>,
+    /// The current standstill, as far as it falls into this transfer.
+    pub(crate) standstill: Option<Standstill>,
 }
 
 impl OutgoingSnapshot {
@@ -131,7 +107,6 @@ impl OutgoingSnapshot {
 /// A period in which the commit index has stayed at `commit`, although entries were waiting or no
 /// quorum could have acknowledged any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Standstill {
     pub(crate) commit: LogIndex,
     pub(crate) since: Instant,
@@ -139,7 +114,6 @@ pub(crate) struct Standstill {
 
 /// The leader's record of the log of a former witness that waits for its data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct StoredLog {
     /// The highest index that is durable on the peer and matches the leader's log.
     pub(crate) index: LogIndex,

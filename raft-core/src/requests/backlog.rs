@@ -6,7 +6,6 @@ use crate::{base::lazy::Empty, types::LogIndex};
 
 /// The payload bytes of cached entries that are committed but not yet emitted for applying.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Backlog {
     /// The counted ranges, each as its last index and its bytes. A range is released as a whole.
     pub(crate) counted: VecDeque<(LogIndex, u64)>,

@@ -14,21 +14,18 @@ use crate::{
 
 /// A proposal that has been accepted and waits to be appended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct DeferredProposal {
     pub(crate) ticket: Ticket,
     pub(crate) payload: Bytes,
     pub(crate) label: u64,
     /// The application-defined number (label) of the last log entry at the time of the proposal,
     /// from which the proposal's own label was computed.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) label_before: Option<u64>,
     pub(crate) deadline: Option<Instant>,
 }
 
 /// The deferred proposals of one priority, in order of arrival.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Queue {
     pub(crate) waiting: VecDeque<DeferredProposal>,
     pub(crate) bytes: u64,
@@ -61,7 +58,6 @@ const RANGE_BYTES_MAX: u64 = 16 << 10;
 
 /// A range of consecutive low-priority log entries of one term that are not yet all applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct AppendedRange {
     pub(crate) term: Term,
     first: LogIndex,
@@ -82,17 +78,14 @@ pub(crate) struct DeferredUsage {
 
 /// The deferred proposals, and the low-priority entries that are appended but not yet applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Deferred {
     pub(crate) high: Queue,
     pub(crate) low: Queue,
     /// The number of deferred tickets issued in this boot.
     pub(crate) minted: u64,
     /// When the batch delay of the waiting low-priority proposals ends.
-    #[cfg_attr(feature = "serde", serde(rename = "ripe_at"))]
     pub(crate) batch_due_at: Option<Instant>,
     /// Whether the waiting low-priority proposals may be appended now.
-    #[cfg_attr(feature = "serde", serde(rename = "ripe"))]
     pub(crate) batch_due: bool,
     /// A lower bound on the deadlines of the waiting proposals. It may belong to one that has
     /// already left the queue.
@@ -195,29 +188,6 @@ impl Deferred {
                 last.bytes = last.bytes.saturating_add(bytes);
             }
             _ => self.appended.push_back(AppendedRange { term, first: index, last: index, bytes }),
-        }
-    }
-
-    /// Passes the state that a recording's digest covers to the hash function `word`.
-    pub(crate) fn fold(&self, now: Instant, mut word: impl FnMut(u64)) {
-        for queue in [&self.high, &self.low] {
-            word(queue.len());
-            for proposal in &queue.waiting {
-                word(proposal.label);
-                word(proposal.label_before.unwrap_or(u64::MAX));
-                word(proposal.deadline.map_or(u64::MAX, |at| at.since(now)));
-                word(proposal.payload.len() as u64);
-                proposal.payload.iter().for_each(|byte| word(u64::from(*byte)));
-            }
-        }
-
-        word(self.batch_due_at.map_or(u64::MAX, |at| at.since(now)));
-        word(u64::from(self.batch_due));
-        word(self.deadline.map_or(u64::MAX, |at| at.since(now)));
-        for range in &self.appended {
-            for number in [range.term.0, range.first.0, range.last.0, range.bytes] {
-                word(number);
-            }
         }
     }
 

@@ -10,7 +10,6 @@ use crate::{
 
 /// A read on this follower that is waiting for the leader's read index.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct ForwardedRead {
     pub(crate) ticket: ReadTicket,
     pub(crate) min_index: LogIndex,
@@ -22,7 +21,6 @@ pub(crate) struct ForwardedRead {
 
 /// A follower's `ReadIndex` request that this leader has yet to confirm.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct RemoteRead {
     pub(crate) from: NodeId,
     pub(crate) context: RoundId,
@@ -33,22 +31,18 @@ pub(crate) struct RemoteRead {
 
 /// The follower's and the leader's state for follower reads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct FollowerReads {
     /// On a follower, its own reads that wait for the leader's read index.
-    #[cfg_attr(feature = "serde", serde(rename = "asking"))]
     pub(crate) forwarded: VecDeque<ForwardedRead>,
     /// The number of `ReadIndex` requests made in this boot.
     pub(crate) contexts: u64,
     /// Whether the latest request still awaits its reply.
-    #[cfg_attr(feature = "serde", serde(rename = "unanswered"))]
     pub(crate) in_flight: bool,
     /// Whether the latest request must be sent or resent.
     pub(crate) due: bool,
     /// When to resend the request in flight.
     pub(crate) again_at: Instant,
     /// On a leader, the requests waiting for confirmation, at most one per peer.
-    #[cfg_attr(feature = "serde", serde(rename = "asked"))]
     pub(crate) remote: Vec<RemoteRead>,
     /// The replies waiting to be sent, at most one per peer.
     pub(crate) replies: Vec<(NodeId, ReadIndexReply)>,

@@ -17,7 +17,6 @@ pub(crate) const OPERATIONS_MAX: usize = 16;
 
 /// The condition that completes a pending operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) enum EndCondition {
     /// The commit index reaches this position.
     Committed(LogPosition),
@@ -27,7 +26,6 @@ pub(crate) enum EndCondition {
 
 /// An operation whose result is not known yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct PendingOperation {
     pub(crate) ticket: OperationTicket,
     pub(crate) until: EndCondition,
@@ -40,7 +38,6 @@ pub(crate) struct PendingOperation {
 /// The administrative operations that are pending, those that have ended but are not yet reported,
 /// and the counter for their handles.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Operations {
     pub(crate) minted: u64,
     pub(crate) open: Vec<PendingOperation>,
@@ -64,18 +61,5 @@ impl Operations {
 
     pub(crate) const fn open_count(&self) -> u64 {
         self.open.len() as u64
-    }
-
-    /// Passes the state that a recording's digest covers to the hash function `word`.
-    pub(crate) fn fold(&self, now: Instant, written: u64, mut word: impl FnMut(u64)) {
-        for operation in &self.open {
-            let numbers = match operation.until {
-                EndCondition::Committed(at) => [1, at.term.0, at.index.0],
-                EndCondition::Written(upto) => [2, upto.saturating_sub(written), 0],
-            };
-            numbers.into_iter().for_each(&mut word);
-            word(operation.index.0);
-            word(operation.expires.map_or(u64::MAX, |at| at.since(now)));
-        }
     }
 }

@@ -14,7 +14,6 @@ use crate::{
 
 /// A linearizable read on the leader that is waiting for a heartbeat round.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct PendingRead {
     pub(crate) ticket: ReadTicket,
     pub(crate) index: LogIndex,
@@ -25,7 +24,6 @@ pub(crate) struct PendingRead {
 
 /// A confirmed read that is waiting for the state machine to reach its index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct ConfirmedRead {
     pub(crate) index: LogIndex,
     pub(crate) ticket: ReadTicket,
@@ -38,7 +36,6 @@ pub(crate) struct ConfirmedRead {
 
 /// All pending reads of a node. Each read is in exactly one of the queues.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct ReadQueue {
     /// The reads waiting for a heartbeat round, in order of arrival and therefore of round.
     pub(crate) open: VecDeque<PendingRead>,
@@ -138,20 +135,6 @@ impl ReadQueue {
     pub(crate) fn wants_round(&self) -> bool {
         self.open.back().is_some_and(|read| read.round == 0)
             || self.follower.as_ref().is_some_and(|follower| follower.wants_round())
-    }
-
-    /// Calls `read` with the index and round of each read that is still waiting, for a recording's
-    /// digest. The round is `u64::MAX` for a confirmed read.
-    pub(crate) fn fold(&self, mut read: impl FnMut(LogIndex, u64)) {
-        for open in &self.open {
-            read(open.index, open.round);
-        }
-        for waiting in &self.waiting {
-            read(waiting.index, u64::MAX);
-        }
-        if let Some(follower) = &self.follower {
-            follower.visit_for_digest(read);
-        }
     }
 
     /// Assigns the new heartbeat `round` to the reads that have none yet.

@@ -14,7 +14,6 @@ use crate::{
 
 /// The proposals that this node accepted during one term as leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Leadership {
     pub(crate) term: Term,
     /// The index of the leader's first entry in its term, which is not a caller's proposal.
@@ -92,7 +91,6 @@ impl Leadership {
 
 /// A range of proposals with consecutive tickets that ended with the same outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct EndedRange {
     pub(crate) first: Ticket,
     pub(crate) count: u64,
@@ -100,9 +98,7 @@ pub(crate) struct EndedRange {
 
 /// The terms as leader that may still have pending proposals, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Tickets {
-    #[cfg_attr(feature = "serde", serde(rename = "reigns"))]
     leaderships: VecDeque<Leadership>,
     /// The number of tickets used so far, including those of internal entries.
     minted: u64,

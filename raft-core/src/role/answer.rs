@@ -7,7 +7,6 @@ use crate::types::{LogIndex, LogPosition};
 /// A follower's record of the appends received and the replies sent, from which it derives the next
 /// append reply.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct ReplyState {
     /// The latest heartbeat round received from this leader.
     pub(crate) round: u64,
@@ -46,18 +45,5 @@ impl ReplyState {
 
     pub(crate) fn reset(&mut self) {
         *self = Self::default();
-    }
-
-    /// Passes the state that a recording's digest covers to the hash function `word`.
-    pub(crate) fn fold(&self, mut word: impl FnMut(u64)) {
-        word(self.round.saturating_sub(self.told_round));
-        word(self.told_matched.0);
-        word(u64::from(self.told_refusal));
-        word(u64::from(self.found));
-        if let Some((previous, hint)) = self.refused.as_deref() {
-            word(previous.0);
-            word(hint.term.0);
-            word(hint.index.0);
-        }
     }
 }

@@ -9,7 +9,6 @@ use crate::{base::digest::digest_fields, types::Instant};
 
 /// The replicated clock during one term as leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct LeaderClock {
     stamp: u64,
     counted_until: Instant,

@@ -13,7 +13,6 @@ use crate::{
 
 /// This node's knowledge of the group's commit index over time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct KnownCommit {
     /// The highest commit index that the current term's leader has reported.
     pub(crate) commit: LogIndex,
@@ -57,15 +56,6 @@ impl KnownCommit {
     pub(crate) fn age_ns(&self, now: Instant, applied: LogIndex) -> Option<u64> {
         let at = if applied >= self.committed { self.next } else { self.held };
         (at > Instant(0)).then(|| now.since(at))
-    }
-
-    /// Passes the state that a recording's digest covers to the hash function `word`.
-    pub(crate) fn fold(&self, now: Instant, mut word: impl FnMut(u64)) {
-        word(self.commit.0);
-        word(self.committed.0);
-        for at in [self.held, self.next] {
-            word(now.since(at));
-        }
     }
 }
 

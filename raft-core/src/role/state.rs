@@ -5,7 +5,6 @@
 use alloc::{boxed::Box, collections::VecDeque};
 
 use crate::{
-    base::cached::Cached,
     role::{
         clock::LeaderClock,
         transfer::{AbortedTransfers, Transfer},
@@ -15,7 +14,6 @@ use crate::{
 
 /// A role together with its role-specific state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) enum RoleState {
     Follower,
     /// The node is running a pre-vote with this round number.
@@ -24,13 +22,12 @@ pub(crate) enum RoleState {
         /// The lowest term for the election that follows.
         min_term: Term,
     },
-    Candidate(#[cfg_attr(feature = "serde", serde(skip))] Cached<Rivalry>),
+    Candidate(Rivalry),
     Leader(Box<Leader>),
 }
 
 /// The state from which a candidate computes its delay after a split vote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Rivalry {
     /// Whether a rival has a more up-to-date log, or an equal one and a lower id.
     pub(crate) is_outranked: bool,
@@ -41,7 +38,6 @@ pub(crate) struct Rivalry {
 
 /// The state of a leader, apart from the progress of its peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Leader {
     /// The index of the first entry that this leader appended in its term.
     pub(crate) opening: LogIndex,
@@ -64,24 +60,19 @@ pub(crate) struct Leader {
     /// The number of leadership transfers started in this term.
     pub(crate) transfers: u64,
     /// The aborted transfers whose `TimeoutNow` message may still be in flight.
-    #[cfg_attr(feature = "serde", serde(rename = "alive_transfers"))]
     pub(crate) aborted_transfers: AbortedTransfers,
     /// The last round that cannot support a lease, because the clock went backwards after it
     /// started.
     pub(crate) lease_from: u64,
     pub(crate) clock: LeaderClock,
     /// The earliest start of the check-quorum period. New settings and `Input::Resume` advance it.
-    #[cfg_attr(feature = "serde", serde(default, rename = "judged_from"))]
     pub(crate) quorum_period_from: Instant,
     /// When the active configuration took effect on this leader.
-    #[cfg_attr(feature = "serde", serde(default, rename = "in_force_since"))]
     pub(crate) configuration_since: Instant,
     /// The earliest time at which this leader may again start a transfer on its own initiative.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) offer_at: Instant,
     /// How long this leader's election took, in nanoseconds from its own vote. A successor is
     /// expected to need as long.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) elected_in_ns: u64,
 }
 

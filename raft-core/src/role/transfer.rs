@@ -17,7 +17,6 @@ use crate::{
 
 /// A leadership transfer in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Transfer {
     /// The handle of the request for this leadership transfer, or `None` if the leader started the
     /// transfer itself.
@@ -34,7 +33,6 @@ pub(crate) struct Transfer {
 
 /// The transfer state that is not tied to the leader role.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Handover {
     /// The term of the leader that requested this node's current candidacy, if it resulted from a
     /// transfer.
@@ -49,7 +47,6 @@ pub(crate) struct Handover {
 
 /// This node's refusal of a leadership transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Refusal {
     pub(crate) answer: TransferRefused,
     /// The node to send the refusal to, or `None` once it has been sent.
@@ -58,7 +55,6 @@ pub(crate) struct Refusal {
 
 /// A transfer whose result a former leader is waiting for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct WatchedTransfer {
     pub(crate) ticket: OperationTicket,
     pub(crate) to: NodeId,
@@ -87,18 +83,6 @@ impl Handover {
         self.void = 0;
         self.refused = None;
     }
-
-    /// Passes the state that a recording's digest covers to the hash function `word`.
-    pub(crate) fn fold(&self, now: Instant, mut word: impl FnMut(u64)) {
-        word(self.authorised.map_or(0, |term| term.0));
-        word(self.void);
-        word(self.refused.as_ref().map_or(0, |refusal| refusal.answer.transfer));
-        word(self.refused.as_ref().and_then(|refusal| refusal.to).map_or(0, |to| to.0));
-        if let Some(watched) = &self.watched {
-            word(watched.to.0);
-            word(watched.deadline.since(now));
-        }
-    }
 }
 
 /// The maximum number of targets of aborted transfers that are tracked individually. Further ones
@@ -107,7 +91,6 @@ const TARGETS_MAX: usize = 16;
 
 /// An aborted transfer whose `TimeoutNow` may still reach its target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct AbortedTransfer {
     to: NodeId,
     /// The index at which the target's log must end for it to obey the `TimeoutNow`.
@@ -119,7 +102,6 @@ pub(crate) struct AbortedTransfer {
 /// The aborted transfers of this term that may still trigger an election, keeping only the newest
 /// for each target.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct AbortedTransfers {
     pub(crate) open: Vec<AbortedTransfer>,
     /// A summary of the transfers beyond the tracking limit: one of their targets, and the highest
@@ -167,16 +149,6 @@ impl AbortedTransfers {
         if self.beyond.is_some_and(|(_, last_index)| last_index < commit) {
             self.beyond = None;
         }
-    }
-
-    /// Passes the state that a recording's digest covers to the hash function `word`.
-    pub(crate) fn fold(&self, round: u64, mut word: impl FnMut(u64)) {
-        for aborted in &self.open {
-            word(aborted.to.0);
-            word(aborted.told.0);
-            word(aborted.from_round.saturating_sub(round));
-        }
-        word(u64::from(self.beyond.is_some()));
     }
 }
 

@@ -152,7 +152,7 @@ impl<M: Format> Replay<M> {
     /// Returns the state of a database like [`Replay::finish`], and keeps the database open.
     ///
     /// If the replay has changed the database, `save_undo` must first write its argument to the file
-    /// `driver::UNDO_FILE` durably. The changes are then committed, until `driver::resume_database`
+    /// `server::UNDO_FILE` durably. The changes are then committed, until `server::resume_database`
     /// reverts them.
     #[doc(hidden)]
     pub fn export<E: From<DatabaseError>>(

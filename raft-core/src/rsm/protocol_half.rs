@@ -33,7 +33,7 @@ use crate::{
     Accepted, Bootstrap, BootstrapError, Change, ChangeError, ConfigChange, Input, Instant,
     LogIndex, Node, OperationTicket, Output, Proposal, ProposeError, ReadError, ReadRequest,
     ReadTicket, Rejected, Role, TakeSnapshotError, Term, Ticket, TransferError, TransferRequest,
-    driver::Happened,
+    driver::Step,
     message::{AppendEntries, Message},
 };
 
@@ -187,27 +187,26 @@ impl<M: Format> ProtocolHalf<M> {
         self.boundary = boundary;
     }
 
-    /// Divides `retained_bytes_max` among this group and `others` on the same host. A recording does
-    /// not contain this call.
+    /// Divides `retained_bytes_max` among this group and `others` on the same host.
     #[doc(hidden)]
     pub fn share_retention_with(&mut self, others: u32) {
         self.node.share_retention_with(others);
     }
 
-    /// Shrinks the node's cache of entries towards `bytes_max`. A recording does not contain this call.
+    /// Shrinks the node's cache of entries towards `bytes_max`.
     #[doc(hidden)]
     pub fn shrink_cache(&mut self, bytes_max: u64) {
         self.node.shrink_cache(bytes_max);
     }
 
-    /// Starts or stops recording the node's steps and polls for replay.
+    /// Starts or stops recording the node's inputs and outputs on a [`Tape`](crate::driver::Tape).
     pub fn record(&mut self, on: bool) {
         self.node.record(on);
     }
 
-    /// Returns the steps and polls recorded since the last call, in order. Call this regularly,
+    /// Returns the steps recorded since the last call, in order. Call this regularly,
     /// because they accumulate in memory.
-    pub fn take_recorded(&mut self) -> Vec<Happened> {
+    pub fn take_recorded(&mut self) -> Vec<Step> {
         self.node.take_recorded()
     }
 

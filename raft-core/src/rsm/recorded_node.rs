@@ -1,4 +1,4 @@
-//! A wrapper around `Node` that can record the node's inputs and polls for later replay.
+//! A wrapper around `Node` that can record the node's inputs and outputs.
 
 use alloc::{boxed::Box, vec::Vec};
 use core::ops::{Deref, DerefMut};
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::{
     Bootstrap, BootstrapError, CampaignError, Change, ChangeError, ConfigChange, Node, ReadError,
     ReadRequest, SkipError, TakeSnapshotError, TransferError, TransferRequest,
-    driver::Happened,
+    driver::{Step, Tape},
     error::{ProposeError, Rejected},
     input::{Accepted, Input},
     output::Output,
@@ -16,11 +16,11 @@ use crate::{
     types::{Instant, LogIndex, OperationTicket, ReadTicket, Term, Ticket},
 };
 
-/// A node with an optional recording. Its methods shadow those `Node` methods that a replay has to
-/// repeat, and record each call before forwarding it.
+/// A node with an optional recording. Its methods shadow those `Node` methods that take an input or
+/// return an output, and record each call.
 pub(crate) struct RecordedNode {
     node: Node,
-    recording: Option<Vec<Happened>>,
+    tape: Option<Box<Tape>>,
 }
 
 impl Deref for RecordedNode {
@@ -39,7 +39,7 @@ impl DerefMut for RecordedNode {
 
 impl RecordedNode {
     pub(crate) const fn new(node: Node) -> Self {
-        Self { node, recording: None }
+        Self { node, tape: None }
     }
 
     pub(crate) const fn node(&self) -> &Node {
@@ -49,36 +49,35 @@ impl RecordedNode {
     /// Starts a new, empty recording if `on` is true, and otherwise stops recording and discards
     /// it.
     pub(crate) fn record(&mut self, on: bool) {
-        self.recording = on.then(Vec::new);
+        self.tape = on.then(|| Box::new(Tape::new(&self.node)));
     }
 
     /// Removes and returns everything recorded since the previous call.
-    pub(crate) fn take_recorded(&mut self) -> Vec<Happened> {
-        self.recording.as_mut().map(core::mem::take).unwrap_or_default()
+    pub(crate) fn take_recorded(&mut self) -> Vec<Step> {
+        self.tape.as_mut().map(|tape| tape.take(&mut self.node)).unwrap_or_default()
     }
 
     #[inline]
     fn record_input(&mut self, now: Instant, input: impl FnOnce() -> Input) {
-        if let Some(recording) = &mut self.recording {
-            recording.push(Happened::Step(now, input()));
+        if let Some(tape) = &mut self.tape {
+            tape.before_request(&mut self.node, now, input());
         }
     }
 
     #[inline]
     pub(crate) fn step(&mut self, now: Instant, input: Input) -> Result<Accepted, Rejected> {
-        self.record_input(now, || input.clone());
-        self.node.step(now, input)
+        match &mut self.tape {
+            Some(tape) => tape.step(&mut self.node, now, input),
+            None => self.node.step(now, input),
+        }
     }
 
     #[inline]
     pub(crate) fn poll(&mut self) -> Option<Output> {
-        if let Some(recording) = &mut self.recording {
-            match recording.last_mut() {
-                Some(Happened::Polls(count)) => *count = count.saturating_add(1),
-                _ => recording.push(Happened::Polls(1)),
-            }
+        match &mut self.tape {
+            Some(tape) => tape.poll(&mut self.node),
+            None => self.node.poll(),
         }
-        self.node.poll()
     }
 
     #[inline]

@@ -40,6 +40,7 @@ use crate::{
     wire,
 };
 use bootstrap::PendingBootstrap;
+#[doc(hidden)]
 pub use database::{UNDO_FILE, resume_database};
 use downloads::Downloads;
 use duplicates::Duplicates;
@@ -67,7 +68,7 @@ struct SnapshotFailure {
 /// # Examples
 ///
 /// ```
-/// use raft_core::{Input, driver::{Fact, Folder, MachineTask, Server, Todo, Who}};
+/// use raft_core::{Input, server::{Fact, Folder, MachineTask, Server, Todo, Who}};
 /// use raft_core::{client::{Answer, Request, protocol::{Frame, Hello}}, rsm::{Plain, Response, Write}};
 /// # use raft_core::{ClusterId, Configuration, GroupId, HardState, Incarnation, NodeId, Options};
 /// # use raft_core::{client::{CallId, Tag}, driver::{Batch, Journal}, rsm::machines::{Counter, CounterCommand}};
@@ -178,7 +179,7 @@ impl<M: Format, C: Clone> Server<M, C> {
     }
 
     /// Limits the entries that the node and a journal in a database cache without needing them. Both
-    /// refer to the same payloads. A recording does not contain this call.
+    /// refer to the same payloads.
     #[doc(hidden)]
     pub fn limit_cache(&mut self, bytes_max: u64) {
         self.journal.set_cache_bytes(bytes_max);

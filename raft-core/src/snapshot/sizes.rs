@@ -14,7 +14,6 @@ const SAMPLES_MAX: usize = 32;
 /// Samples of the cumulative payload bytes emitted for applying since the process started, by log
 /// index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Sizes(Lazy<VecDeque<(LogIndex, u64)>>);
 
 impl Sizes {

@@ -14,7 +14,6 @@ use crate::{
 /// The replicated state as of the last entry emitted for applying, from which snapshot metadata is
 /// built.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct EmittedState {
     /// The index that the other fields describe. After a boot with a persistent state machine, it
     /// lags until the next entry is emitted or read back.
@@ -31,7 +30,6 @@ pub(crate) struct EmittedState {
 /// The settings history between the last emitted entry and the commit index. Settings take effect
 /// on commit, but a snapshot must record those at its own index.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct LaggingSettings {
     /// The settings as of the last emitted entry.
     pub(crate) settings: Settings,
@@ -111,7 +109,6 @@ impl EmittedState {
 /// `installing`. One that the driver takes moves from `taking` to `newest`. Different snapshots
 /// can be at each of these stages at the same time.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Snapshots {
     /// The metadata of the newest durable snapshot, if any.
     pub(crate) newest: Option<Box<SnapshotMeta>>,
@@ -119,7 +116,6 @@ pub(crate) struct Snapshots {
     minted: u64,
     pub(crate) handed_out: EmittedState,
     /// The cumulative payload bytes at each recent snapshot.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) sizes: Sizes,
     /// The snapshot that the driver is taking.
     pub(crate) taking: Option<Box<PendingSnapshot>>,
@@ -134,22 +130,18 @@ pub(crate) struct Snapshots {
     /// The index of the snapshot whose install has been emitted but not acknowledged.
     pub(crate) installing: Lazy<Option<LogIndex>>,
     /// Whether the install failed and must be emitted again.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) install_again: bool,
     /// Whether the snapshot being published carries this node's first configuration. Append replies
     /// are withheld until it is durable.
     pub(crate) founding: bool,
     /// The cached limits below which no snapshot is due.
-    #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) not_due: Cached<SnapshotThreshold>,
     /// The storage ids of unneeded snapshot data for which `DiscardSnapshot` has yet to be emitted.
     pub(crate) unwanted: Lazy<Vec<StageId>>,
     /// Whether the peers that need a snapshot must be checked in the next pass. Set by a new round,
     /// and by any event other than steady-state replication.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) supply_due: bool,
     /// The number of other groups with which this node shares `retained_bytes_max`.
-    #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) other_groups: u32,
 }
 
@@ -255,21 +247,6 @@ impl Snapshots {
         self.handed_out.fall_behind(before);
     }
 
-    /// Passes the state that a recording's digest covers to the hash function `word`.
-    pub(crate) fn fold(&self, now: Instant, mut word: impl FnMut(u64)) {
-        word(self.newest_index().0);
-        word(self.handed_out.known_at.0);
-        word(self.grown_bytes());
-        word(self.handed_out.behind.as_ref().map_or(0, |behind| behind.later.len() as u64));
-        word(self.taking.as_ref().map_or(u64::MAX, |taking| taking.index().0));
-        word(u64::from(self.wanted) | (u64::from(self.founding) << 1));
-        word(self.retry_at.map_or(u64::MAX, |at| at.since(now)));
-        word(self.incoming().map_or(u64::MAX, |at| at.0));
-        word(self.publishing.len() as u64);
-        word(self.installing.map_or(u64::MAX, |at| at.0));
-        word(self.unwanted.len() as u64);
-    }
-
     /// Drops a pending install at or below `applied`, after a witness has advanced its applied
     /// index past it.
     pub(crate) fn install_overtaken(&mut self, applied: LogIndex) {
@@ -286,7 +263,6 @@ impl Snapshots {
 
 /// A snapshot that the driver is taking.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct PendingSnapshot {
     pub(crate) number: u64,
     pub(crate) meta: SnapshotMeta,

@@ -60,7 +60,6 @@ pub enum FetchFailure {
 
 /// The read request state for one peer or for the state machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) enum Fetch {
     /// No request is pending.
     #[default]
@@ -78,7 +77,6 @@ pub(crate) enum Fetch {
         /// Whether the request is due to be repeated.
         again: bool,
         /// When the request was first made.
-        #[cfg_attr(feature = "serde", serde(default))]
         since: Instant,
     },
     /// The storage reported that it was busy. Retry at this time.

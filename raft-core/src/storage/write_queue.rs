@@ -27,8 +27,8 @@ const TAG_SEED: u64 = u64::from_be_bytes(*b"persist\0");
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct PersistAck {
-    tag: u64,
-    sequence: u64,
+    pub(crate) tag: u64,
+    pub(crate) sequence: u64,
 }
 
 impl PersistAck {
@@ -47,7 +47,6 @@ impl PersistAck {
 
 /// The fields of the hard state whose changes require a write and whose durability is tracked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct HardFields {
     pub(crate) term: Term,
     pub(crate) vote: Option<NodeId>,
@@ -56,9 +55,7 @@ pub(crate) struct HardFields {
     pub(crate) epoch: RecoveryEpoch,
     pub(crate) cluster: ClusterId,
     pub(crate) joined: bool,
-    #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) newcomer: bool,
-    #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) removed: LogIndex,
 }
 
@@ -81,7 +78,6 @@ impl HardFields {
 /// A node's in-memory hard state. Tracked fields must be modified through
 /// [`TrackedHardState::change`], which first saves their durable values in the write queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
 pub(crate) struct TrackedHardState(HardState);
 
 impl TrackedHardState {
@@ -118,9 +114,7 @@ impl Deref for TrackedHardState {
 
 /// A write that has been emitted and is not yet part of the fully acknowledged prefix.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct OpenWrite {
-    #[cfg_attr(feature = "serde", serde(rename = "mark"))]
     last: LogIndex,
     /// The tracked hard state fields, if this write changes them.
     hard: Option<Box<HardFields>>,
@@ -153,14 +147,12 @@ pub(crate) enum AckVerdict {
 
 /// The pending writes, the changes not yet written, and the durable state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct WriteQueue {
     tag: u64,
     open: SmallQueue<OpenWrite>,
     /// The sequence number of the latest write emitted.
     issued: u64,
     /// The last log index covered by the writes emitted so far.
-    #[cfg_attr(feature = "serde", serde(rename = "handed"))]
     emitted: LogIndex,
     /// The index from which the next write must truncate the log, if any.
     truncate_from: Lazy<Option<LogIndex>>,
@@ -190,42 +182,6 @@ impl WriteQueue {
             durable: last,
             durable_hard: None,
             published: Lazy::default(),
-        }
-    }
-
-    /// Passes the state that a recording's digest covers to the hash function `word`.
-    pub(crate) fn fold(&self, hard: &TrackedHardState, mut word: impl FnMut(u64)) {
-        let durable = self.durable_hard(hard);
-        let issued = self.issued_hard(hard);
-        let mut fold_state = |last: LogIndex, hard: &HardFields, is_acknowledged: bool| {
-            word(last.0);
-            word(hard.term.0);
-            word(u64::from(hard.vote.is_some()));
-            word(hard.vote.map_or(0, |vote| vote.0));
-            word(hard.promise_ns);
-            word(hard.disabled.map_or(0, DisableReason::word));
-            word(hard.epoch.number);
-            word(hard.epoch.plan_id);
-            word(hard.cluster.0);
-            word(u64::from(hard.newcomer));
-            word(hard.removed.0);
-            word(u64::from(is_acknowledged));
-        };
-
-        // The state after each pending write, the emitted state, and the acknowledged state.
-        let mut newest = &durable;
-        for write in self.open.iter() {
-            newest = write.hard.as_deref().unwrap_or(newest);
-            fold_state(write.last, newest, write.acknowledged);
-        }
-        fold_state(self.emitted, &issued, false);
-        fold_state(self.durable, &durable, true);
-
-        word(self.open.len() as u64);
-        word(self.truncate_from.map_or(0, |from| from.0));
-        let published = self.open.iter().map(|write| *write.published);
-        for at in published.chain([*self.publish]) {
-            word(at.map_or(0, |at| at.0.saturating_add(1)));
         }
     }
 

@@ -224,7 +224,7 @@ macro_rules! number {
         $(impl Part for $name {
             #[inline]
             fn put(&self, out: &mut Vec<u8>) {
-                put_u64(out, self.0);
+                $crate::base::cursor::put_u64(out, self.0);
             }
 
             #[inline]
@@ -234,6 +234,9 @@ macro_rules! number {
         })*
     };
 }
+
+#[cfg(feature = "postcard")]
+pub(crate) use number;
 
 number! { NodeId Term LogIndex ClusterId GroupId Incarnation BootId StageId }
 

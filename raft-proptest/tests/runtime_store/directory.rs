@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use raft_core::{
     Bootstrap, Configuration, Input, Instant, NodeId, Options, Output, SnapshotMeta, StageId,
-    driver::{Fact, FileTask, MachineTask, SnapshotFile, Todo},
+    driver::SnapshotFile, server::{Fact, FileTask, MachineTask, Todo},
     rsm::{
         Event, Machine, MachineHalf, Plain, Write,
         machines::{Counter, CounterCommand},

@@ -15,7 +15,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use raft_core::{
     ClusterId, Entries, Entry, EntryKind, GroupId, HardState, Incarnation, LogIndex, LogPosition,
     NodeId, Options, Term,
-    driver::Server,
+    server::Server,
     rsm::{Plain, machines::Counter},
 };
 use raft_proptest::conform::Disk;

@@ -7,7 +7,7 @@ use std::{fs, path::Path};
 use raft_core::{
     GroupId, Options,
     chunk::SnapshotDigest,
-    driver::{Journal, MemoryLog, Server},
+    driver::{Journal, MemoryLog}, server::Server,
     rsm::machines::Kv,
 };
 use raft_proptest::conform::Disk;

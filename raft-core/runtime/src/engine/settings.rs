@@ -6,7 +6,7 @@ use raft_core::{
     GroupId, Instant, Node, NodeId, Options,
     chunk::SnapshotDigest,
     client::protocol::Book,
-    driver::{Happened, MemoryLog},
+    driver::{MemoryLog, Step},
 };
 
 use super::Start;
@@ -233,8 +233,8 @@ pub struct Entropy {
 /// Receives every step of a server's Raft node, for example to record it.
 pub trait Observer: Send {
     /// Called with no steps directly after the boot, and then whenever the node has no more
-    /// outputs. `node` and `log` are the state after the steps in `happened`.
-    fn observe(&mut self, now: Instant, node: &Node, log: &MemoryLog, happened: Vec<Happened>);
+    /// outputs. `node` and `log` are the state after the `steps`.
+    fn observe(&mut self, now: Instant, node: &Node, log: &MemoryLog, steps: Vec<Step>);
 
     /// Called when the node has stopped or has not booted, because its data is corrupt. The next
     /// call of [`Observer::observe`] follows the boot of the blank node that replaces it.
@@ -244,14 +244,6 @@ pub trait Observer: Send {
     fn needs_whole_log(&self) -> bool {
         true
     }
-
-    /// Called when the host has limited the cache of a named group's node, which is not a step.
-    #[doc(hidden)]
-    fn on_cache_limited(&mut self, _bytes_max: u64) {}
-
-    /// Called when a named group's node shares its log's budget with a new number of other groups.
-    #[doc(hidden)]
-    fn on_retention_shared(&mut self, _others: u32) {}
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use raft_core::{
     LogIndex, SnapshotMeta,
-    driver::UNDO_FILE,
+    server::UNDO_FILE,
     rsm::{DatabaseError, Format, Image, Replay},
 };
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use raft_core::{
     GroupId, Incarnation, Options,
     chunk::SnapshotDigest,
-    driver::{Batch, Folder, Journal, Server},
+    driver::{Batch, Journal}, server::{Folder, Server},
     rsm::{Format, MachineHalf},
 };
 

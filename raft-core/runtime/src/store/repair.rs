@@ -12,7 +12,7 @@
 use std::{mem::replace, sync::Arc};
 
 use bytes::Bytes;
-use raft_core::driver::NOTE_FILE;
+use raft_core::server::NOTE_FILE;
 
 use super::{
     Files, Fs, Memory, MemoryFs, OpenStore, Store, StoreError, Update,

@@ -8,7 +8,7 @@ use std::io::{ErrorKind, Read};
 use bytes::Bytes;
 use raft_core::{
     LogPosition, SnapshotMeta,
-    driver::{FileWork, NOTE_FILE, NoBackup, SnapshotFile},
+    driver::{FileWork, NoBackup, SnapshotFile}, server::NOTE_FILE,
     rsm::{Format, ImageError, MachineHalf, Renumbering},
 };
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use raft_core::{
     BootId, ClusterId, GroupId, HardState, Incarnation, Inspection, LogIndex, SnapshotMeta,
     chunk::SnapshotDigest,
-    driver::{Journal, NOTE_FILE, SnapshotFile, StoredSnapshot, UNDO_FILE, resume_database},
+    driver::{Journal, SnapshotFile, StoredSnapshot}, server::{NOTE_FILE, UNDO_FILE, resume_database},
     rsm::{self, Contents, Replay, StartError},
 };
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use raft_core::{
     ChooseError, Configuration, Entries, FetchFailure, GroupId, HardState, Incarnation, Input,
     LogIndex, LogPosition, Options, ReadEntries,
-    driver::{Batch, Folder, Journal, JournalError, Mistake, Server, SnapshotFile},
+    driver::{Batch, Journal, JournalError, DriverError, SnapshotFile}, server::{Folder, Server},
     rsm::{self, MachineHalf, StartError},
 };
 
@@ -413,7 +413,7 @@ fn read_any_journal(
 }
 
 pub(super) fn update(group: GroupId, batch: &Batch) -> Result<Update, StoreError> {
-    let changes = batch.changes().ok_or_else(|| StoreError::other(Mistake::OtherBatch))?;
+    let changes = batch.changes().ok_or_else(|| StoreError::other(DriverError::OtherBatch))?;
     Ok(Update::of(group, changes))
 }
 
@@ -602,9 +602,9 @@ impl StartFailure {
     }
 }
 
-impl From<Mistake> for StartFailure {
-    fn from(mistake: Mistake) -> Self {
-        Self::Start(mistake.to_string())
+impl From<DriverError> for StartFailure {
+    fn from(error: DriverError) -> Self {
+        Self::Start(error.to_string())
     }
 }
 

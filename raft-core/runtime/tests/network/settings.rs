@@ -10,7 +10,7 @@ use std::{
 
 use raft_core::{
     ConfigAction, ConfigChange, Instant, Node, Options,
-    driver::{Happened, MemoryLog},
+    driver::{MemoryLog, Step},
     rsm::Limits,
 };
 use raft_runtime::{
@@ -29,7 +29,7 @@ const MILLISECOND_NS: u64 = 1_000_000;
 struct ElectionTimeout(Arc<AtomicU64>);
 
 impl Observer for ElectionTimeout {
-    fn observe(&mut self, _: Instant, node: &Node, _: &MemoryLog, _: Vec<Happened>) {
+    fn observe(&mut self, _: Instant, node: &Node, _: &MemoryLog, _: Vec<Step>) {
         self.0.store(node.settings().election_min_ns / MILLISECOND_NS, SeqCst);
     }
 }

@@ -13,7 +13,7 @@ use std::{
 
 use raft_core::{
     LogIndex, Node, Role,
-    driver::{Happened, MemoryLog},
+    driver::{MemoryLog, Step},
 };
 use raft_runtime::{
     Applying, ClientConfig, Config, Handle, Identity, Machine, Observer, connect, connect_with,
@@ -87,7 +87,7 @@ struct Batches {
 }
 
 impl Observer for Batches {
-    fn observe(&mut self, _: raft_core::Instant, node: &Node, _: &MemoryLog, _: Vec<Happened>) {
+    fn observe(&mut self, _: raft_core::Instant, node: &Node, _: &MemoryLog, _: Vec<Step>) {
         let log_end = node.last().index;
         if log_end != self.log_end && node.role() == Role::Leader {
             self.count.fetch_add(1, Ordering::Relaxed);

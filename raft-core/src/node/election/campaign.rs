@@ -9,7 +9,6 @@ use crate::{
     membership::seat::Seat,
     message::{Message, PreVote, PreVoteReply, RequestVote, RoundId, VoteReply},
     node::{Node, timer::stretch},
-    options::Revision,
     peer::Peer,
     role::state::RoleState,
     types::{Incarnation, NUMBER_MAX, NodeId, Role, Term},
@@ -147,7 +146,7 @@ impl Node {
     /// from their promise. This node would then probably win again, because no promise holds
     /// against it.
     pub(crate) fn defer_to_successor(&mut self) {
-        if self.handover.watched.is_some() && self.options.revision > Revision::First {
+        if self.handover.watched.is_some() {
             let wait_ns = self.options.election_max_ns.saturating_mul(SUCCESSOR_TIMEOUTS);
             self.election.at = self.election.at.max(self.now.plus(wait_ns));
         }
@@ -171,10 +170,6 @@ impl Node {
     /// Nodes that time out within one write of each other both campaign. If a quorum needs all of
     /// three nodes, more than half of their elections split in the initial range.
     fn split_vote_backoff(&self, write_ns: u64) -> u64 {
-        if self.options.revision == Revision::First {
-            return 0;
-        }
-
         // A longer write may have been an outage.
         let step_ns = write_ns.min(self.options.election_max_ns).saturating_mul(2);
         step_ns.saturating_mul(self.election.slow_losses.into())
@@ -214,18 +209,14 @@ impl Node {
         let idle =
             self.role() == Role::Follower && self.hard.vote.is_none() && self.leader.is_none();
         let extended = self.election.at;
-        let is_first_revision = self.options.revision == Revision::First;
-        let longest = if is_first_revision { at.plus(max_ns) } else { at };
-        if !idle || self.election.waited || extended <= longest {
+        if !idle || self.election.waited || extended <= at {
             return;
         }
 
         self.restart_election_timer();
         self.election.at = at.plus(self.election.at.since(self.now));
-        if !is_first_revision {
-            // Repeated requests could otherwise postpone the election forever.
-            self.election.at = self.election.at.min(extended);
-        }
+        // Repeated requests could otherwise postpone the election forever.
+        self.election.at = self.election.at.min(extended);
     }
 
     /// Starts a regular election, with Pre-Vote if enabled, for a term of at least `min_term`.

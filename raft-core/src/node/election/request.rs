@@ -13,7 +13,7 @@ use crate::{
     error::Rejected,
     input::{Changed, Input},
     node::Node,
-    options::{PRIORITY_MAX, Revision},
+    options::PRIORITY_MAX,
     requests::leadership::CampaignError,
     types::{Instant, Lifecycle, NUMBER_MAX, Role, Term},
 };
@@ -190,7 +190,7 @@ impl Node {
     /// node must campaign before the nodes that cannot serve, or two such nodes could take turns at
     /// leading forever.
     pub(crate) fn is_fallback_successor(&self) -> bool {
-        self.handover.has_declined() && self.can_serve() && self.options.revision > Revision::First
+        self.handover.has_declined() && self.can_serve()
     }
 
     /// Sets this node's election priority and whether it may lead. A candidate that is no longer

@@ -6,9 +6,7 @@
 use core::cmp::Reverse;
 
 use crate::{
-    base::cached::Cached,
     node::Node,
-    options::Revision,
     role::state::RoleState,
     types::{LogPosition, NodeId},
 };
@@ -31,31 +29,31 @@ impl Node {
         }
 
         let own_rank = (self.log.last(), Reverse(self.hard.node));
-        if let RoleState::Candidate(Cached(rivalry)) = &mut self.role {
+        if let RoleState::Candidate(rivalry) = &mut self.role {
             rivalry.is_outranked |= (last, Reverse(rival)) > own_rank;
         }
     }
 
     /// Returns whether this node is a candidate that knows of no better rival, and so should retry first.
     pub(super) fn retries_first(&self) -> bool {
-        let RoleState::Candidate(Cached(rivalry)) = self.role else { return false };
-        !rivalry.is_outranked && self.options.revision > Revision::First
+        let RoleState::Candidate(rivalry) = self.role else { return false };
+        !rivalry.is_outranked
     }
 
     /// Records how long this candidate's first rejection took.
     pub(super) fn note_split_window(&mut self) {
-        if let RoleState::Candidate(Cached(rivalry)) = &mut self.role {
+        if let RoleState::Candidate(rivalry) = &mut self.role {
             rivalry.window_ns = self.now.since(self.role_since);
         }
     }
 
     /// Returns for how long this node delays its next campaign to let a rival go first.
     pub(super) fn wait_after_split(&self) -> u64 {
-        let RoleState::Candidate(Cached(rivalry)) = self.role else { return 0 };
+        let RoleState::Candidate(rivalry) = self.role else { return 0 };
         let options = &self.options;
         let range_ns = options.election_max_ns.saturating_sub(options.election_min_ns);
         let is_slow = rivalry.window_ns > range_ns / 2;
-        if !rivalry.is_outranked || !is_slow || options.revision == Revision::First {
+        if !rivalry.is_outranked || !is_slow {
             return 0;
         }
 

@@ -10,7 +10,6 @@ use crate::{
     message::{Message, PreVote, PreVoteReply, RequestVote, VoteReply},
     node::Node,
     note::Note,
-    options::Revision,
     role::state::RoleState,
     storage::HardState,
     types::{Instant, LogPosition, NodeId, Role, Term},
@@ -200,9 +199,7 @@ impl Node {
             self.note(Note::LeaderAlive { candidate: from });
         } else if request.last < self.log.last() {
             self.election.needed = true;
-            if self.options.revision > Revision::First {
                 self.shorten_election_backoff();
-            }
         }
 
         if let Some(peer) = self.peer_mut(from) {

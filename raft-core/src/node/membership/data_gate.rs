@@ -11,13 +11,11 @@
 //! without that copy. It does not wait for a voter whose snapshot needs that very commit.
 
 use crate::{
-    base::cached::Cached,
     membership::{
         configuration::Configuration,
         guard::{drops_data, reverts_to_witness},
     },
     node::Node,
-    options::Revision,
     peer::{
         Peer,
         progress::{Progress, ProgressState},
@@ -123,9 +121,9 @@ impl Node {
         let RoleState::Leader(_) = self.role else { return };
         let lacks_copy = |peer: &&mut Peer| peer.seat.may_lead() && peer.progress.matched < gate;
         for Peer { progress, .. } in self.peers.iter_mut().filter(lacks_copy) {
-            let (matched, _) = progress.supply.matched_since.0;
+            let (matched, _) = progress.supply.matched_since;
             if matched != progress.matched || !should_advance(progress) {
-                progress.supply.matched_since = Cached((progress.matched, self.now));
+                progress.supply.matched_since = (progress.matched, self.now);
             }
         }
     }
@@ -134,7 +132,7 @@ impl Node {
     /// A peer whose disk hangs still responds to heartbeats, so it never counts as unresponsive.
     fn stores_nothing(&self, peer: &Peer) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
-        let (matched, since) = peer.progress.supply.matched_since.0;
+        let (matched, since) = peer.progress.supply.matched_since;
         should_advance(&peer.progress)
             && peer.progress.matched == matched
             && self.now.since(since.max(leader.configuration_since)) >= self.gate_timeout()
@@ -178,7 +176,7 @@ impl Node {
         let is_data_voter = self.own_seat.may_lead();
         let has_own_copy = is_data_voter && self.writes.durable() >= gate;
         // A leader whose disk hangs cannot hand over before the change is committed.
-        let is_own_disk_hung = self.stalls().disk && self.options.revision > Revision::First;
+        let is_own_disk_hung = self.stalls().disk;
 
         let mut data_voters = self.peers.iter().filter(|peer| peer.seat.may_lead());
         let any_copy = has_own_copy || data_voters.clone().any(has_copy);

@@ -14,7 +14,6 @@ use crate::{
     input::Changed,
     message::{AppendReply, AppendResult, Message},
     node::Node,
-    options::Revision,
     peer::{
         Peer,
         supply::{Standstill, StoredLog},
@@ -32,7 +31,7 @@ impl Node {
         let reply = AppendReply { round, result, promise_ns: 0, applied: stored };
 
         // Protocol level 0 has no field for the index.
-        let can_report = self.options.level > 0 && self.options.revision > Revision::First;
+        let can_report = self.options.level > 0;
         if !can_report || reply.stored().is_none() {
             return;
         }
@@ -48,7 +47,7 @@ impl Node {
         let is_commit_awaited = self.log.last_index() > self.commit;
         let Some(peer) = self.peer_mut(from) else { return };
 
-        let log = peer.progress.supply.stored_log.0.get_or_insert_default();
+        let log = peer.progress.supply.stored_log.get_or_insert_default();
         let ongoing = log.standstill.filter(|earlier| earlier.commit == fresh.commit);
         log.standstill = is_commit_awaited.then_some(ongoing.unwrap_or(fresh));
         log.index = log.index.max(index);
@@ -65,7 +64,7 @@ impl Node {
     pub(crate) fn snapshot_awaits_commit(&self, peer: &Peer) -> bool {
         let supply = &peer.progress.supply;
         let lacks_data =
-            peer.needs_snapshot() && supply.stored_log.0.is_some() && supply.above > LogIndex::ZERO;
+            peer.needs_snapshot() && supply.stored_log.is_some() && supply.above > LogIndex::ZERO;
         if !lacks_data || peer.progress.sending.is_some() {
             return false;
         }
@@ -80,7 +79,7 @@ impl Node {
     /// Returns the log of `peer` if that is a former witness without which no entry can commit, although
     /// its snapshot waits for a commit.
     fn needed_log(&self, peer: &Peer) -> Option<StoredLog> {
-        let log = peer.progress.supply.stored_log.0?;
+        let log = peer.progress.supply.stored_log?;
         if !peer.seat.is_voter() || !self.snapshot_awaits_commit(peer) {
             return None;
         }
@@ -131,7 +130,7 @@ impl Node {
 
     /// Sends the former witness `peer` the entries that follow its stored log, up to index `last`.
     fn send_log_to(&mut self, peer: &mut Peer, last: LogIndex, round: u64) {
-        let Some(log) = peer.progress.supply.stored_log.0 else { return };
+        let Some(log) = peer.progress.supply.stored_log else { return };
         if log.index < self.log_floor() {
             // The peer needs the compacted entries first, from a snapshot that does not cover its stubs.
             peer.progress.supply.above = LogIndex::ZERO;
@@ -143,7 +142,7 @@ impl Node {
         self.send_append_to(peer, last, round, false);
 
         let has_sent_entries = peer.progress.probing;
-        if has_sent_entries && let Some(log) = &mut peer.progress.supply.stored_log.0 {
+        if has_sent_entries && let Some(log) = &mut peer.progress.supply.stored_log {
             log.resend_at = self.now.plus(self.options.request_timeout());
         }
     }

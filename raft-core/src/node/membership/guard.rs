@@ -13,7 +13,6 @@ use crate::{
         plan::leave,
     },
     node::Node,
-    options::Revision,
     peer::Peer,
     role::state::RoleState,
     types::{LogIndex, NodeId, Role},
@@ -50,7 +49,7 @@ impl Node {
         }
 
         let configuration_index = self.markers.history.newest().index;
-        let needed = if peer.caught_up.0 {
+        let needed = if peer.caught_up {
             configuration_index
         } else {
             self.commit.max(configuration_index)
@@ -66,10 +65,10 @@ impl Node {
         let RoleState::Leader(leader) = &self.role else { return };
         let needed = self.commit.max(leader.opening);
         for peer in &mut self.peers {
-            peer.caught_up.0 |= peer.progress.matched >= needed;
+            peer.caught_up |= peer.progress.matched >= needed;
 
             let has_data = peer.seat.holds_data() && peer.counted_match() > LogIndex::ZERO;
-            peer.may_hold_stubs.0 &= !has_data;
+            peer.may_hold_stubs &= !has_data;
         }
     }
 
@@ -203,7 +202,7 @@ impl Node {
         match before.voters().iter().find(|node| !has(after.voters(), **node)) {
             Some(removed) => !self.is_available(*removed, before, after) && self.can_elect(after),
             // Once a joint configuration has ended, its old voters can no longer take over again.
-            None => !before.is_joint() || self.options.revision == Revision::First,
+            None => !before.is_joint(),
         }
     }
 

@@ -9,7 +9,6 @@
 use crate::{
     membership::{change::ChangeError, configuration::Configuration, guard::Readiness},
     node::Node,
-    options::Revision,
     peer::{Content, Peer},
     types::{LogIndex, NodeId},
 };
@@ -53,7 +52,7 @@ impl Node {
             |peer: &Peer| peer.content == Content::Stubs && peer.progress.next > self.commit.next();
 
         let is_early = self.peers.iter().filter(returns_with_data).any(may_hold_uncommitted_stubs);
-        if is_early && self.options.revision > Revision::First {
+        if is_early {
             let index = self.markers.history.newest().index;
             return Err(ChangeError::ChangeInProgress { index });
         }
@@ -67,12 +66,8 @@ impl Node {
         current: &Configuration,
         after: &Configuration,
     ) -> Result<(), ChangeError> {
-        if self.options.revision == Revision::First {
-            return Ok(());
-        }
-
         let lacks_data = |node: &NodeId| {
-            let may_hold_stubs = self.peer(*node).is_some_and(|peer| peer.may_hold_stubs.0);
+            let may_hold_stubs = self.peer(*node).is_some_and(|peer| peer.may_hold_stubs);
             may_hold_stubs && !after.is_witness(*node) && self.check_supplied(*node).is_err()
         };
 

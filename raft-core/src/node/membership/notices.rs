@@ -8,10 +8,9 @@ use core::mem::take;
 
 use super::removal::DEPARTURE_TIMEOUTS;
 use crate::{
-    base::{cached::Cached, optional_instant::OptionalInstant},
+    base::{optional_instant::OptionalInstant},
     message::Message,
     node::Node,
-    options::Revision,
     peer::Peer,
     role::state::RoleState,
     types::Incarnation,
@@ -27,10 +26,10 @@ impl Node {
         let RoleState::Leader(leader) = &self.role else { return };
         let now = self.now;
         let is_due = |peer: &Peer| {
-            let notify_at = peer.removal.notify_at.0.get();
+            let notify_at = peer.removal.notify_at.get();
             notify_at.is_some_and(|at| now >= at) && !peer.is_replicated_to()
         };
-        if !self.peers.iter().any(is_due) || self.options.revision == Revision::First {
+        if !self.peers.iter().any(is_due) {
             return;
         }
         if self.markers.history.newest().index > self.commit {
@@ -41,17 +40,13 @@ impl Node {
         let interval_ns = shortest_ns.max(now.since(leader.configuration_since) / INTERVAL_DIVISOR);
         for peer in self.peers.iter_mut().filter(|peer| is_due(peer)) {
             peer.request_due = true;
-            peer.removal.notify_at = Cached(OptionalInstant::some(now.plus(interval_ns)));
+            peer.removal.notify_at = OptionalInstant::some(now.plus(interval_ns));
         }
         self.leave_fast_path();
     }
 
     /// Sends this leader's scheduled removal notices.
     pub(crate) fn send_removal_notices(&mut self) {
-        if self.options.revision == Revision::First {
-            return;
-        }
-
         let notice = self.removal_notice();
         self.with_peers(|node, peer| {
             if take(&mut peer.request_due) && node.is_non_member(peer.id) {

@@ -6,12 +6,11 @@
 use alloc::vec::Vec;
 
 use crate::{
-    base::{cached::Cached, optional_instant::OptionalInstant},
+    base::{optional_instant::OptionalInstant},
     input::Changed,
     membership::seat::Seat,
     message::{AppendReply, AppendResult},
     node::Node,
-    options::Revision,
     output::{ConfigChanged, Output},
     peer::{Peer, progress::Progress, silence::Silence},
     role::state::RoleState,
@@ -58,7 +57,6 @@ impl Node {
         let configuration = &self.configuration;
         let index = self.markers.history.newest().index;
         let is_leader = self.role() == Role::Leader;
-        let revision = self.options.revision;
         let round = self.last_ended_round();
         let departure = self.departure(index);
         let start = || {
@@ -68,7 +66,7 @@ impl Node {
 
         for peer in &mut self.peers {
             let old_seat = core::mem::replace(&mut peer.seat, configuration.seat(peer.id));
-            peer.may_hold_stubs.0 |= old_seat.is_witness();
+            peer.may_hold_stubs |= old_seat.is_witness();
 
             let seat = peer.seat;
             let listed = configuration.incarnation(peer.id);
@@ -80,7 +78,7 @@ impl Node {
                 let reply_to = peer.replies.incarnation;
                 let sender_incarnation =
                     if reply_to == Incarnation::NONE { observed } else { reply_to };
-                peer.reset_for_incarnation(listed, start(), revision);
+                peer.reset_for_incarnation(listed, start());
                 if self.leader == Some(peer.id)
                     && ![Incarnation::NONE, sender_incarnation].contains(&listed)
                 {
@@ -98,14 +96,14 @@ impl Node {
             }
             if old_seat.is_member() && !seat.is_member() {
                 peer.removal.departure = is_leader.then_some(departure);
-                peer.removal.notify_at = Cached(OptionalInstant::some(departure.until));
-            } else if let Some(at) = peer.removal.notify_at.0.get() {
+                peer.removal.notify_at = OptionalInstant::some(departure.until);
+            } else if let Some(at) = peer.removal.notify_at.get() {
                 // The interval between removal notices starts to grow again.
-                peer.removal.notify_at = Cached(OptionalInstant::some(at.min(departure.until)));
+                peer.removal.notify_at = OptionalInstant::some(at.min(departure.until));
             }
 
             if is_leader && seat.holds_data() && (other_incarnation || !old_seat.holds_data()) {
-                if peer.may_be_level_0_witness(revision) {
+                if peer.may_be_level_0_witness() {
                     peer.progress.supply.former_incarnation = Incarnation::NONE;
                 }
                 peer.counts_from = index;
@@ -146,10 +144,10 @@ impl Node {
     }
 
     /// Returns the heartbeat round that precedes the current one, or `None` if this node does not
-    /// lead or runs the first revision.
+    /// lead.
     fn last_ended_round(&self) -> Option<u64> {
         let RoleState::Leader(leader) = &self.role else { return None };
-        (self.options.revision > Revision::First).then_some(leader.round.saturating_sub(1))
+        Some(leader.round.saturating_sub(1))
     }
 
     /// Returns the incarnation that the configuration records for a peer, or with which the peer has
@@ -173,7 +171,7 @@ impl Node {
     /// have been wiped since its acknowledgement.
     pub(crate) fn would_misjudge_disk(&self, node: NodeId, reply: &AppendReply) -> bool {
         let Some(peer) = self.peer(node) else { return false };
-        if !peer.was_added_after(reply.round) || self.options.revision == Revision::First {
+        if !peer.was_added_after(reply.round) {
             return false;
         }
 

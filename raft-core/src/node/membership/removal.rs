@@ -7,13 +7,11 @@
 //! whose votes count.
 
 use crate::{
-    base::cached::Cached,
     error::Rejected,
     input::Changed,
     membership::configuration::Configuration,
     message::{AppendEntries, Message, NotMember},
     node::Node,
-    options::Revision,
     peer::{Content, Departure, Peer, progress::Progress, silence::Silence},
     role::state::RoleState,
     types::{Incarnation, LogIndex, LogPosition, Membership, NodeId, Role, Term},
@@ -37,7 +35,7 @@ impl Node {
             index,
             decided_round: Departure::UNDECIDED,
             until: self.now.plus(timeout_ns),
-            in_higher_term: Cached(false),
+            in_higher_term: false,
         }
     }
 
@@ -47,7 +45,7 @@ impl Node {
         let is_uncommitted = self.markers.history.newest().index > self.commit;
         let is_protected = self.options.pre_vote || self.options.check_quorum;
 
-        is_uncommitted && !is_protected && self.options.revision > Revision::First
+        is_uncommitted && !is_protected
     }
 
     /// Ends the departures that have timed out, but renews those whose heartbeats are still needed.
@@ -247,10 +245,7 @@ impl Node {
 
         if !self.changes.knows_removal {
             // Persist the removal, so that the node does not act as a member after a restart.
-            let is_first_revision = self.options.revision == Revision::First;
-            let as_of =
-                if is_first_revision { notice.commit } else { removal_index(notice.commit) };
-            self.hard.change(&mut self.writes).removed = as_of;
+            self.hard.change(&mut self.writes).removed = removal_index(notice.commit);
             self.changes.knows_removal = true;
             self.changed(Changed::CONFIGURATION);
         }
@@ -276,7 +271,6 @@ impl Node {
         self.changes.knows_removal
             && self.markers.history.newest().index > self.commit
             && !self.own_seat.is_member()
-            && self.options.revision > Revision::First
     }
 
     /// Asks for the commit of this node's removal again if the `candidate` was removed with it. That
@@ -337,13 +331,13 @@ impl Node {
     /// Moves the probe of the non-member `from` to `last`, where its log ends. That node is in a higher
     /// term and so sends no conflict hints, but it accepts the commit index from a probe that matches.
     fn probe_at_log_end(&mut self, from: NodeId, last: LogPosition) {
-        if !self.log.matches(last) || self.options.revision == Revision::First {
+        if !self.log.matches(last) {
             return;
         }
 
         let Some(peer) = self.peer_mut(from) else { return };
         if let Some(departure) = peer.departure_mut() {
-            departure.in_higher_term = Cached(true);
+            departure.in_higher_term = true;
             peer.progress.become_probe(last.index.next());
         }
     }
@@ -353,7 +347,7 @@ impl Node {
     fn outgrow_log_of_non_member(&mut self, from: NodeId) {
         let needs_snapshot = self.peer(from).is_some_and(Peer::needs_snapshot);
         let is_stuck = self.role() == Role::Leader && needs_snapshot;
-        if !is_stuck || self.options.revision == Revision::First {
+        if !is_stuck {
             return;
         }
 
@@ -369,7 +363,7 @@ impl Node {
         let changed_at = self.markers.history.at(self.commit).index;
         let may_hold_change = changed_at > LogIndex::ZERO && last >= changed_at;
 
-        may_hold_change && last >= self.log.base().index && self.options.revision > Revision::First
+        may_hold_change && last >= self.log.base().index
     }
 
     /// Makes the leader replicate temporarily to the non-member `from`, as it does to a peer that
@@ -395,11 +389,10 @@ impl Node {
         let departing = Departure { decided_round: leader.round, ..self.departure(self.commit) };
         let now = self.now;
         let last = self.log.last_index();
-        let revision = self.options.revision;
         if let Some(peer) = self.peer_mut(from).filter(|peer| !peer.is_replicated_to()) {
             // Replication to this peer may have been paused for a configuration that never
             // committed. A removed witness stays known as one, so that it is not taken for wiped.
-            if peer.content != Content::Stubs || revision == Revision::First {
+            if peer.content != Content::Stubs {
                 peer.content = Content::Full;
             }
 

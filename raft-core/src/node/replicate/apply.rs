@@ -11,7 +11,6 @@ use crate::{
     input::Changed,
     log::{Entries, Extent, Run, skips::Lookahead},
     node::Node,
-    options::Revision,
     output::{Apply, Output},
     types::{LogIndex, Ticket},
 };
@@ -40,7 +39,7 @@ impl Node {
         }
 
         // No later commit may follow, for example because the witness has been removed meanwhile.
-        if was_installing && self.options.revision > Revision::First {
+        if was_installing {
             self.advance_witness();
         }
         Ok(())

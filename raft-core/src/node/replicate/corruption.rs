@@ -41,6 +41,14 @@ impl Node {
         (self.changes.lost > available).then_some(available)
     }
 
+    /// Forgets the report of corrupt entries once the state machine no longer waits for them.
+    pub(crate) fn forget_replaced_entries(&mut self) {
+        if self.changes.lost > LogIndex::ZERO && self.lost_entries_above().is_none() {
+            self.changes.lost = LogIndex::ZERO;
+            self.changes.free_if_empty();
+        }
+    }
+
     /// Rejects a change that takes a member's data away while this leader waits for committed entries,
     /// because that member may have the last copy.
     pub(crate) fn check_lost_entries(
@@ -75,5 +83,38 @@ impl Node {
         let is_truncated = self.truncate_conflict(from.index);
         assert!(is_truncated, "the entry is not committed");
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        Boot, BootId, ClusterId, Configuration, GroupId, HardState, Incarnation, Input, Instant,
+        NodeId, Options,
+    };
+
+    #[test]
+    fn a_report_of_lost_entries_is_forgotten_once_the_state_machine_has_them() {
+        let hard_state = HardState::new(ClusterId(1), GroupId(1), NodeId(1), Incarnation(1));
+        let boot = Boot::new(BootId(1), 7, hard_state, Configuration::new([NodeId(1)]).unwrap());
+        let mut node = Node::boot(Options::default(), boot, Instant(0)).unwrap();
+        let now = node.deadline().unwrap_or_default();
+        node.step(now, Input::Tick).unwrap();
+
+        let mut was_reported = false;
+        while let Some(output) = node.poll() {
+            let Output::Persist(write) = output else { continue };
+            if let Some(last) = write.entries.last() {
+                let before = node.semantic_digest(now);
+                node.step(now, Input::EntriesLost(last.index)).unwrap();
+                assert_ne!(node.semantic_digest(now), before);
+                was_reported = true;
+            }
+            node.step(now, Input::Persisted(write.ack)).unwrap();
+        }
+
+        assert!(was_reported);
+        assert!(!node.changes.is_allocated(), "{:?}", node.changes);
     }
 }

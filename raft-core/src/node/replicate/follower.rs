@@ -17,7 +17,6 @@ use crate::{
     message::{AppendEntries, AppendReply, AppendResult, Message},
     node::{Node, replicate::log_end::LogEnd, validate::is_supported},
     note::Note,
-    options::Revision,
     storage::DisableReason,
     types::{LogIndex, LogPosition, NodeId, Role},
 };
@@ -175,11 +174,7 @@ impl Node {
     /// snapshot or after a restart.
     #[inline(always)]
     fn commit_for_sample(&self) -> LogIndex {
-        // `Revision::First` ignored the node's own index, and its recordings must replay unchanged.
-        if self.commit > self.heard.commit && self.options.revision > Revision::First {
-            return self.commit;
-        }
-        self.heard.commit
+        self.heard.commit.max(self.commit)
     }
 
     /// Forces the next reply to report the match index, even if it has not advanced.

@@ -9,7 +9,6 @@ use crate::{
     log::{Entries, stub::stubs},
     message::{AppendEntries, Message},
     node::Node,
-    options::Revision,
     peer::{
         Content, Peer,
         progress::{Progress, ProgressState},
@@ -76,7 +75,6 @@ impl Node {
     pub(crate) fn learner_limit(&self) -> Option<LogIndex> {
         let RoleState::Leader(leader) = &self.role else { return None };
         let is_limited = self.commit < leader.opening
-            && self.options.revision > Revision::First
             && self.peers.iter().any(|peer| peer.seat.is_learner());
         is_limited.then_some(self.commit)
     }

@@ -10,7 +10,6 @@ use crate::{
     input::Changed,
     message::{AppendReply, AppendResult},
     node::Node,
-    options::Revision,
     peer::progress::ProgressState,
     role::state::RoleState,
     types::{LogIndex, LogPosition, NodeId},
@@ -30,9 +29,9 @@ impl Node {
             AppendResult::Refused { previous, .. } => previous <= last,
             AppendResult::NeedSnapshot => reply.applied <= last,
             AppendResult::StaleTerm => match reply.stored() {
-                Some(stored) if self.options.revision > Revision::First => stored <= last,
+                Some(stored) => stored <= last,
                 // This responds to an append that this node sent in an earlier term.
-                _ => return Err(Rejected::Stale),
+                None => return Err(Rejected::Stale),
             },
         };
         if !is_valid || reply.round > leader.round {
@@ -129,17 +128,14 @@ impl Node {
         // Also skip this leader's entries with a higher term than the follower's conflict hint,
         // because they cannot match either.
         let ours = self.log.last_at_or_below(hint.index, hint.term);
-        let revision = self.options.revision;
         let retry_at = self.now.plus(self.options.snapshot_retry());
         let Some(peer) = self.peer_mut(from) else { return };
         if previous <= peer.progress.matched {
             return;
         }
 
-        if revision > Revision::First {
             peer.progress.detect_installed_snapshot(previous, hint.index);
             peer.progress.cap_backoff_after_loss(hint.index, retry_at);
-        }
 
         let is_current = match peer.progress.state {
             // Only a rejection of the position being probed is current.

@@ -12,7 +12,6 @@ use crate::{
     message::InstallMeta,
     node::{Node, validate::is_position},
     note::Note,
-    options::Revision,
     snapshot::{ReceivedSnapshot, meta::SnapshotMeta},
     types::{
         ClusterId, LogIndex, LogPosition, NUMBER_MAX, NodeId, Origin, RecoveryEpoch, Role, StageId,
@@ -77,13 +76,7 @@ impl Node {
             return Ok(());
         }
 
-        if self.options.revision < Revision::Third {
-            if term == self.hard.term {
-                self.check_leader(from)?;
-            }
-            self.admit_non_member(from);
-            self.become_follower(term, Some(from));
-        } else if term > self.hard.term {
+        if term > self.hard.term {
             self.become_follower(term, None);
         }
         if self.configuration.is_blank() {

@@ -8,12 +8,11 @@
 use alloc::boxed::Box;
 
 use crate::{
-    base::{cached::Cached, optional_instant::OptionalInstant},
+    base::{optional_instant::OptionalInstant},
     error::Rejected,
     input::Changed,
     message::{AppendEntries, InstallMeta, Message},
     node::Node,
-    options::Revision,
     output::{Output, SendSnapshot},
     peer::{Content, Peer, progress::ProgressState, supply::OutgoingSnapshot},
     role::state::RoleState,
@@ -54,7 +53,6 @@ impl Node {
         let configuration_index = self.markers.history.newest().index;
         let has_witnesses = !self.configuration.parts().witnesses.is_empty();
         let is_commit_stuck = self.commit_awaits_snapshot();
-        let revision = self.options.revision;
         let Some(peer) = self.peer_mut(peer) else { return };
 
         let supply = &peer.progress.supply;
@@ -68,7 +66,7 @@ impl Node {
 
         let was_filled = peer.counted_match().max(peer.highest_applied()) > LogIndex::ZERO;
         let seems_wiped = was_filled && above == LogIndex::ZERO && peer.seat.is_voter();
-        if seems_wiped && revision > Revision::First {
+        if seems_wiped {
             peer.doubt_disk(round);
         }
 
@@ -94,7 +92,7 @@ impl Node {
             // Entries that the peer acknowledged as a witness, under any leader, may lack their
             // payloads, so its state machine may never have executed them.
             peer.counts_from = peer.counts_from.max(above.next()).max(configuration_index);
-            peer.may_hold_stubs = Cached(true);
+            peer.may_hold_stubs = true;
             peer.forget_applied();
         }
 
@@ -202,7 +200,7 @@ impl Node {
     /// Returns whether no entry can commit without a voter that is silent or needs a snapshot.
     pub(crate) fn commit_awaits_snapshot(&self) -> bool {
         let can_acknowledge = |peer: &Peer| !peer.needs_snapshot() && !peer.silence.is_silent();
-        self.options.revision > Revision::First && !self.is_quorum(true, can_acknowledge)
+        !self.is_quorum(true, can_acknowledge)
     }
 
     /// Shortens the wait for the next snapshot of each peer that needs one, where earlier failures
@@ -210,7 +208,6 @@ impl Node {
     fn shorten_backoffs(&mut self) {
         let now = self.now;
         let retry_ns = self.options.snapshot_retry();
-        let limits_responsive = self.options.revision > Revision::First;
         let is_commit_stuck = self.commit_awaits_snapshot();
 
         for peer in self.peers.iter_mut().filter(|peer| is_owed_snapshot(peer)) {
@@ -222,7 +219,7 @@ impl Node {
 
             if has_progressed || (blocks_commit && !may_be_installing) {
                 peer.progress.cap_backoff(now.plus(retry_ns));
-            } else if is_responsive && limits_responsive {
+            } else if is_responsive {
                 let wait_ns = retry_ns.saturating_mul(RESPONSIVE_DELAYS_MAX);
                 peer.progress.cap_backoff(now.plus(wait_ns));
             }
@@ -252,7 +249,7 @@ impl Node {
                         number,
                         meta: (*meta).clone(),
                         again_at,
-                        standstill: Cached(None),
+                        standstill: None,
                     }));
                     self.emit_send_snapshot(peer, number, *meta);
                 }

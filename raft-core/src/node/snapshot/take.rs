@@ -12,7 +12,7 @@ use crate::{
     input::{Capacity, Changed, Input},
     log::skips::Lookahead,
     node::{Node, membership::witness::DataState},
-    options::{Options, Revision},
+    options::Options,
     output::Output,
     snapshot::{
         PublishSnapshot, SnapshotId, SnapshotTaken, TakeSnapshotError,
@@ -270,8 +270,7 @@ impl Node {
     fn fetch_last_emitted(&mut self) {
         let last = self.machine.emitted;
         // The commit of a skip of the next entry may need the peer that waits for this snapshot.
-        let awaits_skip = self.skips.lookahead(last.next(), self.commit) == Lookahead::Wait
-            && self.options.revision > Revision::First;
+        let awaits_skip = self.skips.lookahead(last.next(), self.commit) == Lookahead::Wait;
 
         if (last == self.applicable() || awaits_skip) && !self.apply_is_held() {
             self.fetch_entry(last);

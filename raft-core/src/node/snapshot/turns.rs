@@ -4,7 +4,6 @@ use alloc::vec::Vec;
 
 use crate::{
     node::Node,
-    options::Revision,
     peer::{Peer, supply::Standstill},
     types::{Instant, NodeId},
 };
@@ -40,14 +39,9 @@ impl Node {
     /// Peers that reply come first, and among them those whose backoff ended earliest. Otherwise a
     /// few peers whose transfers keep failing could alternate, and starve a healthy one.
     fn waiting_peers(&self) -> Vec<&Peer> {
-        let ready_since = |peer: &Peer| match self.options.revision {
-            Revision::First => Instant(0),
-            _ => peer.progress.supply.after,
-        };
-
         let mut waiting: Vec<&Peer> =
             self.peers.iter().filter(|peer| self.is_ready_for_transfer(peer)).collect();
-        waiting.sort_by_key(|peer| (peer.silence.is_silent(), ready_since(peer)));
+        waiting.sort_by_key(|peer| (peer.silence.is_silent(), peer.progress.supply.after));
         waiting
     }
 
@@ -59,8 +53,8 @@ impl Node {
 
         for peer in &mut self.peers {
             let Some(sending) = &mut peer.progress.sending else { continue };
-            let ongoing = sending.standstill.0.filter(|earlier| earlier.commit == fresh.commit);
-            sending.standstill.0 = is_commit_awaited.then_some(ongoing.unwrap_or(fresh));
+            let ongoing = sending.standstill.filter(|earlier| earlier.commit == fresh.commit);
+            sending.standstill = is_commit_awaited.then_some(ongoing.unwrap_or(fresh));
         }
     }
 
@@ -68,9 +62,8 @@ impl Node {
     /// `peer`. The peer's disk may hang, while another voter could restore the quorum.
     fn is_transfer_overdue(&self, peer: &Peer) -> bool {
         let Some(sending) = &peer.progress.sending else { return false };
-        let Some(standstill) = sending.standstill.0 else { return false };
+        let Some(standstill) = sending.standstill else { return false };
 
         self.now.since(standstill.since) >= self.default_stall_timeout()
-            && self.options.revision > Revision::First
     }
 }

@@ -16,7 +16,6 @@ use crate::{
     input::{Accepted, Input, Issued},
     membership::guard::Readiness,
     node::Node,
-    options::Revision,
     peer::Peer,
     requests::leadership::{TransferError, TransferRequest, TransferStatus},
     role::{state::RoleState, transfer::Transfer},
@@ -99,13 +98,7 @@ impl Node {
             };
         }
 
-        let newest = self.markers.history.newest();
-        // In the first revision, a healthy leader also waits until it has left a joint configuration.
-        let waits_for_joint = self.options.revision == Revision::First
-            && newest.configuration.is_joint()
-            && self.can_serve()
-            && self.options.can_lead;
-        if newest.index > self.commit || waits_for_joint {
+        if self.markers.history.newest().index > self.commit {
             return Err(TransferError::ChangeInProgress);
         }
 
@@ -149,7 +142,7 @@ impl Node {
     fn best_target(&self) -> Option<NodeId> {
         let ready = self.peers.iter().rev().filter(|peer| self.check_target(peer).is_ok());
         let preference = |peer: &Peer| {
-            (!peer.declined_transfer, Reverse(peer.progress.supply.failed_transfer.0))
+            (!peer.declined_transfer, Reverse(peer.progress.supply.failed_transfer))
         };
         let rank = |peer: &&Peer| (preference(peer), peer.progress.matched, peer.applied);
         ready.max_by_key(rank).map(|peer| peer.id)

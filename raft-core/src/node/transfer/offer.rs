@@ -5,7 +5,6 @@ use crate::{
         Node,
         stall::{StallTimer, Stalls},
     },
-    options::Revision,
     peer::Peer,
     requests::leadership::TransferRequest,
     role::state::RoleState,
@@ -49,10 +48,6 @@ impl Node {
     /// Limits the pause between the offers of a leader that cannot serve to the base stall timeout. A slow
     /// disk extends the pause so that proposals get through, but such a leader rejects them anyway.
     fn limit_offer_pause(&mut self) {
-        if self.options.revision == Revision::First {
-            return;
-        }
-
         let latest = self.now.plus(self.default_stall_timeout());
         // The limit counts from the end of a transfer, which blocks reads and membership changes.
         if let RoleState::Leader(leader) = &mut self.role
@@ -80,14 +75,12 @@ impl Node {
 
     /// Returns whether the log has an uncommitted skip of the entry at `index`.
     fn is_skip_pending(&self, index: LogIndex) -> bool {
-        self.options.revision > Revision::First
-            && self.skips.known.iter().any(|skip| skip.target == index && skip.at > self.commit)
+        self.skips.known.iter().any(|skip| skip.target == index && skip.at > self.commit)
     }
 
     /// Returns whether this leader has had enough time to finish the work of earlier terms.
     pub(crate) fn is_overdue(&self) -> bool {
         self.now.since(self.role_since) >= self.stall_timeout()
-            && self.options.revision > Revision::First
     }
 
     /// Returns a better leader, if there is one and a transfer to it can start now.
@@ -145,7 +138,7 @@ impl Node {
         // That voter may never campaign, so this node must be able to win again.
         let can_return = self.options.can_lead && !self.stalls().disk;
 
-        has_fallback && can_return && self.is_broken() && self.options.revision > Revision::First
+        has_fallback && can_return && self.is_broken()
     }
 
     /// Returns whether `peer` has declined a transfer and could be elected later. A target that timed
@@ -174,7 +167,6 @@ impl Node {
 
         peer.applied >= leader.opening
             || peer.highest_applied() == LogIndex::ZERO
-            || self.options.revision == Revision::First
     }
 
     /// Returns the most up-to-date member that is ready to lead and does not share this leader's
@@ -217,7 +209,7 @@ impl Node {
 
         // The target may be as unfit as this node. Ties go to the next higher id, so that two such
         // nodes do not pass leadership back and forth.
-        let rotates = !self.can_serve() && self.options.revision > Revision::First;
+        let rotates = !self.can_serve();
         let is_next = |peer: &Peer| rotates && peer.id > self.hard.node;
         let rank = |peer: &&Peer| (peer.progress.matched, peer.applied, is_next(peer));
         ready.max_by_key(rank).map(|peer| peer.id)

@@ -8,7 +8,6 @@
 use alloc::boxed::Box;
 
 use crate::{
-    base::cached::Cached,
     error::{HaltReason, OperationFailure, Rejected, UnknownReason},
     message::{AppendReply, Message, TimeoutNow, TransferRefusal, TransferRefused},
     node::Node,
@@ -96,7 +95,7 @@ impl Node {
         let RoleState::Leader(leader) = &self.role else { return };
         let number = leader.transfers;
         if let Some(peer) = self.peer_mut(to) {
-            peer.progress.supply.failed_transfer = Cached(number);
+            peer.progress.supply.failed_transfer = number;
         }
     }
 

@@ -12,7 +12,6 @@ use crate::{
     error::Rejected,
     message::{Message, TimeoutNow, TransferRefusal, TransferRefused},
     node::Node,
-    options::Revision,
     requests::leadership::TransferStatus,
     role::transfer::Refusal,
     types::{NodeId, Role, Term},
@@ -91,6 +90,6 @@ impl Node {
     /// 0, a vote request cannot name its cause, so only the leader can recognise it.
     fn has_told_to_campaign(&self, candidate: NodeId) -> bool {
         let is_told = |transfer: TransferStatus| transfer.to == candidate && transfer.told;
-        self.transfer_status().is_some_and(is_told) && self.options.revision > Revision::First
+        self.transfer_status().is_some_and(is_told)
     }
 }

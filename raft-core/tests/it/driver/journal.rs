@@ -7,7 +7,7 @@ use raft_core::{
     Incarnation, Input, Instant, Node, NodeId, Options, Output, Role, SnapshotMeta, SnapshotTaken,
     StageId,
     chunk::SnapshotDigest,
-    driver::{Batch, Journal, JournalError, MemoryLog, Mistake, SnapshotFile},
+    driver::{Batch, Journal, JournalError, MemoryLog, DriverError, SnapshotFile},
     wire::RecordError,
 };
 
@@ -199,7 +199,7 @@ impl Solo {
 
     fn on(mut journal: Journal, keep: u64) -> Self {
         let mut file = Vec::new();
-        assert_eq!(journal.boot(), Err(Mistake::BootNotDurable));
+        assert_eq!(journal.boot(), Err(DriverError::BootNotDurable));
         save(&mut journal, &mut file);
 
         let options = with(|o| {
@@ -207,7 +207,7 @@ impl Solo {
             o.entry_bytes_max = 4 << 20;
         });
         let node = Node::boot(options, journal.boot().unwrap(), Instant(0)).unwrap();
-        assert_eq!(journal.boot(), Err(Mistake::BootedAlready));
+        assert_eq!(journal.boot(), Err(DriverError::BootedAlready));
 
         let mut solo = Self { journal, node, now: Instant(0), file };
         solo.now = solo.node.deadline().unwrap();
@@ -427,8 +427,8 @@ fn a_batch_of_an_earlier_journal_is_refused() {
     let late = Journal::open(&file).unwrap().next_batch().unwrap();
     let mut journal = Journal::open(&file).unwrap();
     let own = journal.next_batch().unwrap();
-    assert_eq!(journal.synced(late), Err(Mistake::OtherBatch));
-    assert_eq!(journal.boot(), Err(Mistake::BootNotDurable));
+    assert_eq!(journal.synced(late), Err(DriverError::OtherBatch));
+    assert_eq!(journal.boot(), Err(DriverError::BootNotDurable));
     assert_eq!(journal.synced(own), Ok(Vec::new()));
 }
 
@@ -502,7 +502,7 @@ fn nothing_is_acknowledged_before_its_batch_is_durable() {
 
     let duplicate = first.clone();
     assert_eq!(solo.journal.synced(first).unwrap().len(), 1);
-    assert_eq!(solo.journal.synced(duplicate), Err(Mistake::OtherBatch));
+    assert_eq!(solo.journal.synced(duplicate), Err(DriverError::OtherBatch));
 
     let second = solo.journal.next_batch().unwrap();
     let halt = second.clone().failed();
@@ -606,8 +606,8 @@ fn stage_ids_are_unique_across_boots() {
     let mut file = Vec::new();
     let mut seen = BTreeSet::new();
     for _ in 0..3 {
-        assert_eq!(journal.new_stage(), Err(Mistake::BootNotDurable));
-        assert_eq!(journal.new_stages(), Err(Mistake::BootNotDurable));
+        assert_eq!(journal.new_stage(), Err(DriverError::BootNotDurable));
+        assert_eq!(journal.new_stages(), Err(DriverError::BootNotDurable));
         save(&mut journal, &mut file);
         for _ in 0..3 {
             let first = journal.new_stages().unwrap();

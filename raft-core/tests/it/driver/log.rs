@@ -3,7 +3,7 @@
 use raft_core::{
     Boot, BootId, ClusterId, Configuration, Entries, Entry, EntryKind, FetchFailure, GroupId,
     HardState, Incarnation, Input, Instant, LogIndex, LogPosition, Node, NodeId, Options, Output,
-    Persist, SnapshotMeta, Term, driver::MemoryLog, driver::Mistake,
+    Persist, SnapshotMeta, Term, driver::MemoryLog, driver::DriverError,
 };
 
 fn hard(node: u64, term: u64) -> HardState {
@@ -30,7 +30,7 @@ fn entries(first: u64, shape: &[(u64, usize)]) -> Vec<(LogPosition, Entry)> {
     (first..).zip(shape).map(entry).collect()
 }
 
-fn log(first: u64, shape: &[(u64, usize)]) -> Result<MemoryLog, Mistake> {
+fn log(first: u64, shape: &[(u64, usize)]) -> Result<MemoryLog, DriverError> {
     let mut all = Entries::EMPTY;
     for entry in entries(first, shape) {
         all.push(Entries::collect([entry]).unwrap().runs()[0].clone()).unwrap();
@@ -78,11 +78,11 @@ fn a_log_that_does_not_connect_with_its_snapshot_is_not_restored() {
         MemoryLog::restore(hard(1, 9), Configuration::default(), snapshot, entries).map(drop)
     };
     let shape = [(1, 0), (1, 0), (3, 0)];
-    assert_eq!(restore(None, 2, &shape), Err(Mistake::Snapshot { position: at(0, 0) }));
+    assert_eq!(restore(None, 2, &shape), Err(DriverError::Snapshot { position: at(0, 0) }));
     for (term, index, fits) in [(1, 2, false), (1, 3, true), (1, 5, true), (3, 6, true)] {
         let result = restore(Some(meta(term, index)), 4, &shape);
         let position = at(term, index);
-        assert_eq!(result, if fits { Ok(()) } else { Err(Mistake::Snapshot { position }) });
+        assert_eq!(result, if fits { Ok(()) } else { Err(DriverError::Snapshot { position }) });
     }
     assert!(restore(Some(meta(2, 5)), 4, &shape).is_err(), "another entry is there");
     assert!(restore(Some(meta(3, 7)), 4, &shape).is_err(), "the log ends below it");
@@ -117,13 +117,13 @@ fn a_write_of_another_node_or_out_of_order_changes_nothing() {
     let mine = writes(log.boot(BootId(1), 1));
     let theirs = writes(empty_log(2).boot(BootId(1), 1));
 
-    let order = |expected, found| Err(Mistake::Order { expected, found });
+    let order = |expected, found| Err(DriverError::Order { expected, found });
     assert_eq!(log.write(&mine[1]), order(1, 2));
-    assert_eq!(log.write(&theirs[0]), Err(Mistake::OtherNode), "its hard state says so");
+    assert_eq!(log.write(&theirs[0]), Err(DriverError::OtherNode), "its hard state says so");
     assert_eq!(log, empty_log(1));
 
     log.write(&mine[0]).unwrap();
-    assert_eq!(log.write(&theirs[1]), Err(Mistake::OtherNode));
+    assert_eq!(log.write(&theirs[1]), Err(DriverError::OtherNode));
     assert_eq!(log.write(&mine[0]), order(2, 1));
     assert_eq!(log.write(&mine[2]), order(2, 3));
     mine[1..].iter().for_each(|write| log.write(write).unwrap());
@@ -133,7 +133,7 @@ fn a_write_of_another_node_or_out_of_order_changes_nothing() {
     // entries leaves a gap.
     let after = writes(log.boot(BootId(2), 1));
     let mut old = empty_log(1);
-    let gap = Mistake::Gap { after: at(0, 0), found: at(2, 4) };
+    let gap = DriverError::Gap { after: at(0, 0), found: at(2, 4) };
     old.write(&after[0]).unwrap();
     assert_eq!(old.write(&after[1]), Err(gap));
     assert_eq!(log.write(&after[0]), Ok(()));
@@ -143,15 +143,15 @@ fn a_write_of_another_node_or_out_of_order_changes_nothing() {
 fn only_what_a_snapshot_covers_is_dropped() {
     let mut log = log(1, &[(1, 1), (1, 1), (2, 1), (2, 1)]).unwrap();
     let uncovered = |upto, snapshot| {
-        Err(Mistake::NotCovered { upto: LogIndex(upto), snapshot: LogIndex(snapshot) })
+        Err(DriverError::NotCovered { upto: LogIndex(upto), snapshot: LogIndex(snapshot) })
     };
     assert_eq!(log.compact_to(LogIndex(1)), uncovered(1, 0));
 
     let mut unfinished = meta(2, 3);
     unfinished.size_bytes = SnapshotMeta::SIZE_UNKNOWN;
-    assert_eq!(log.snapshot_taken(unfinished), Err(Mistake::SizeUnknown));
+    assert_eq!(log.snapshot_taken(unfinished), Err(DriverError::SizeUnknown));
     let position = at(1, 3);
-    assert_eq!(log.snapshot_taken(meta(1, 3)), Err(Mistake::Snapshot { position }));
+    assert_eq!(log.snapshot_taken(meta(1, 3)), Err(DriverError::Snapshot { position }));
     assert_eq!(log.snapshot_taken(meta(2, 3)), Ok(()));
     assert_eq!(log.snapshot_taken(meta(1, 1)), Ok(()), "an old one is of no use, and no mistake");
     assert_eq!(log.snapshot().unwrap().index(), LogIndex(3));

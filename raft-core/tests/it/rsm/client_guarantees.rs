@@ -5,7 +5,7 @@ use std::{collections::VecDeque, iter};
 use raft_core::{
     Incarnation, Instant, LogIndex, NodeId, ReadRequest,
     client::{
-        Action, Answer, BlockingClient, Failure, LightSession, Never, NoAnswer, Peers, Repeat,
+        Action, Answer, BlockingClient, Failure, SessionlessClient, Never, NoAnswer, Peers, Repeat,
         Request, SessionAction, SessionClient, SessionEnd, Tag, Wires,
         protocol::{Book, Frame, FrameOf, Operate, Operated},
     },
@@ -48,7 +48,7 @@ fn poll(client: &mut Client, now: Instant) -> Actions {
     actions
 }
 
-fn poll_light(client: &mut LightSession<Kv>, now: Instant) -> Actions {
+fn poll_light(client: &mut SessionlessClient<Kv>, now: Instant) -> Actions {
     let mut actions = Actions::default();
     for action in iter::from_fn(|| client.poll(now)) {
         match action {
@@ -100,13 +100,13 @@ fn a_late_response_to_an_earlier_session_is_ignored() {
 #[test]
 fn a_late_response_to_an_earlier_client_without_a_session_is_ignored() {
     let later = Instant(SECOND);
-    let send_write = |client: &mut LightSession<Kv>, now: Instant| {
+    let send_write = |client: &mut SessionlessClient<Kv>, now: Instant| {
         client.ask(Request::Write(Write::Run(put())), Repeat::Unsafe, None);
         let (tag, _) = poll_light(client, now).sent[0];
         tag
     };
-    let old = send_write(&mut LightSession::<Kv>::new(peers(), SECOND), START);
-    let mut client = LightSession::<Kv>::new(peers(), SECOND);
+    let old = send_write(&mut SessionlessClient::<Kv>::new(peers(), SECOND), START);
+    let mut client = SessionlessClient::<Kv>::new(peers(), SECOND);
     let own = send_write(&mut client, later);
 
     client.answer(later, old, REPLY);
@@ -117,7 +117,7 @@ fn a_late_response_to_an_earlier_client_without_a_session_is_ignored() {
 
 #[test]
 fn a_membership_change_that_was_sent_times_out_as_unknown() {
-    let mut client = LightSession::<Kv>::new(peers(), SECOND);
+    let mut client = SessionlessClient::<Kv>::new(peers(), SECOND);
     client.ask(Request::join(NodeId(4), Incarnation(1)), Repeat::Safe, Some(Instant(5)));
     let (tag, _) = poll_light(&mut client, START).sent[0];
 
@@ -138,7 +138,7 @@ fn a_reads_deadline_is_enforced_by_the_client_and_not_sent() {
 
 #[test]
 fn a_slow_server_is_waited_for_and_extends_the_timeout() {
-    let mut client = LightSession::<Kv>::new(peers(), SECOND);
+    let mut client = SessionlessClient::<Kv>::new(peers(), SECOND);
     let read = || Request::Read(ReadRequest::default(), KvQuery::Count);
     client.ask(read(), Repeat::Safe, Some(NEVER));
     let (tag, _) = poll_light(&mut client, START).sent[0];

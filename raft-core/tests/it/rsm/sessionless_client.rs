@@ -2,7 +2,7 @@
 
 use raft_core::{
     Incarnation, Instant, NodeId, Options, ReadRequest,
-    client::{Action, Answer, Failure, LightSession, Peers, Repeat, Request, Trouble},
+    client::{Action, Answer, Failure, SessionlessClient, Peers, Repeat, Request, Trouble},
     rsm::{Plain, Response, Write},
 };
 
@@ -16,14 +16,14 @@ fn a_write_without_a_session_is_retried_only_if_that_is_safe() {
     let now = Instant(SECOND);
     let mut peers = Peers::new((1..=3).map(NodeId), 300 * MS).unwrap();
     peers.success(NodeId(1));
-    let mut client = LightSession::<Sum>::new(peers, SECOND);
+    let mut client = SessionlessClient::<Sum>::new(peers, SECOND);
     let write = || Request::Write(Write::Run(1));
     let deadline = Some(now.plus(10 * SECOND));
-    let sent = |client: &mut LightSession<Sum>, now| match client.poll(now) {
+    let sent = |client: &mut SessionlessClient<Sum>, now| match client.poll(now) {
         Some(Action::Send { to, tag, .. }) => (to.0, tag),
         _ => panic!("the client sent no request"),
     };
-    let done = |client: &mut LightSession<Sum>, now| match client.poll(now) {
+    let done = |client: &mut SessionlessClient<Sum>, now| match client.poll(now) {
         Some(Action::Done { result, repeated, .. }) => (result, repeated),
         _ => panic!("the call is not complete"),
     };
@@ -80,7 +80,7 @@ fn a_write_without_a_session_is_retried_only_if_that_is_safe() {
 #[test]
 fn the_error_lists_each_servers_failure_when_all_servers_fail() {
     let peers = Peers::new((1..=2).map(NodeId), 300 * MS).unwrap();
-    let mut client = LightSession::<Sum>::new(peers, SECOND);
+    let mut client = SessionlessClient::<Sum>::new(peers, SECOND);
     let deadline = Some(Instant(10 * SECOND));
     client.ask(Request::Write(Write::Run(1)), Repeat::Unsafe, deadline);
 
@@ -112,7 +112,7 @@ fn a_client_learns_who_the_members_are() {
     let follower = (leader + 1) % 3;
 
     let peers = Peers::new([NodeId(follower as u64 + 1)], 300 * MS).unwrap();
-    let mut client = LightSession::<Plain<Sum>>::new(peers, SECOND);
+    let mut client = SessionlessClient::<Plain<Sum>>::new(peers, SECOND);
     client.ask(Request::Members, Repeat::Safe, Some(world.now.plus(3 * SECOND)));
 
     let members = loop {
@@ -141,7 +141,7 @@ fn a_leader_without_a_quorum_does_not_report_that_a_change_is_in_effect() {
     world.loss = 100;
 
     let peers = Peers::new((1..=3).map(NodeId), 300 * MS).unwrap();
-    let mut client = LightSession::<Plain<Sum>>::new(peers, SECOND);
+    let mut client = SessionlessClient::<Plain<Sum>>::new(peers, SECOND);
     client.ask(Request::join(NodeId(3), Incarnation(0)), Repeat::Safe, None);
     let Some(Action::Send { tag, request, .. }) = client.poll(world.now) else {
         panic!("no request")
@@ -165,7 +165,7 @@ fn a_node_joins_through_any_member_and_asking_again_is_harmless() {
 
     // Node 3 is already a member. Node 4 is new and never responds.
     let peers = Peers::new((1..=3).map(NodeId), 300 * MS).unwrap();
-    let mut client = LightSession::<Plain<Sum>>::new(peers, SECOND);
+    let mut client = SessionlessClient::<Plain<Sum>>::new(peers, SECOND);
     let mut join = |world: &mut World<Plain<Sum>>, node: u64, incarnation| {
         let deadline = Some(world.now.plus(3 * SECOND));
         client.ask(Request::join(NodeId(node), incarnation), Repeat::Safe, deadline);

@@ -10,7 +10,7 @@ use raft_cluster::Random;
 use raft_core::{
     Boot, BootId, Configuration, Envelope, Input, Instant, NodeId, Options, Output, ReadTicket,
     Role, SendSnapshot, SnapshotMeta, StageId, Ticket,
-    client::{Desk, Request, Tag},
+    client::{RequestHandler, Request, Tag},
     driver::MemoryLog,
     rsm::{Event, Format, NotArmed, Ran, Replica, Response, StartError, Stop, Write, WriteError},
 };
@@ -43,7 +43,7 @@ pub(crate) struct Host<M: Format> {
     pub(crate) replica: Replica<M>,
     pub(crate) disk: Disk,
     /// The handler of client requests, which are keyed by client and tag.
-    pub(crate) desk: Desk<M, (usize, Tag)>,
+    pub(crate) desk: RequestHandler<M, (usize, Tag)>,
     pub(crate) up: bool,
     /// The time by which this server's clock is ahead of the cluster's clock, in nanoseconds.
     pub(crate) skew_ns: u64,
@@ -61,7 +61,7 @@ impl<M: Format> Host<M> {
         let mut disk = Disk { log, images: Vec::new(), stages: BTreeMap::new(), boots: 0 };
         let (boot, image) = disk.boot();
         let replica = Replica::boot(options.clone(), boot, machine, image, now).unwrap();
-        Self { replica, disk, desk: Desk::new(options), up: true, skew_ns: 0 }
+        Self { replica, disk, desk: RequestHandler::new(options), up: true, skew_ns: 0 }
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -284,7 +284,7 @@ impl<M: Format> World<M> {
         let host = &mut self.hosts[at];
         let (boot, image) = host.disk.boot();
         host.replica = Replica::boot(self.options.clone(), boot, (self.make)(), image, now)?;
-        host.desk = Desk::new(&self.options);
+        host.desk = RequestHandler::new(&self.options);
         if let Some(count) = self.repeated_reports {
             host.replica.tell_commands(count);
         }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use raft_core::{
     Instant, LogIndex, NodeId, ReadLevel, ReadRequest,
     client::{
-        Action, Answer, CallId, Failure, LightSession, Peers, Repeat, Request, SessionAction,
+        Action, Answer, CallId, Failure, SessionlessClient, Peers, Repeat, Request, SessionAction,
         SessionClient, SessionEnd, Tag,
     },
     rsm::{Cause, Ended, Fired, Limits, Response, SessionId, Write},
@@ -104,7 +104,7 @@ pub(super) struct Clients {
     peers: Vec<NodeId>,
     timeouts: Timeouts,
     seed: u64,
-    light: LightSession<Machine>,
+    light: SessionlessClient<Machine>,
     /// The pending workload requests of the client that has no session.
     calls: BTreeMap<CallId, Purpose>,
     /// The session clients, oldest first. New requests use the last client.
@@ -124,7 +124,7 @@ impl Clients {
             peers: peers.to_vec(),
             timeouts,
             seed,
-            light: LightSession::new(peers_of(peers, timeouts.election_ns), timeouts.attempt_ns),
+            light: SessionlessClient::new(peers_of(peers, timeouts.election_ns), timeouts.attempt_ns),
             calls: BTreeMap::new(),
             clients: Vec::new(),
             clients_created: 0,

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use raft_core::{
     Accepted, Boot, EntryKind, Input, Instant, LogIndex, Node, NodeId, Options, Output, Rejected,
     SnapshotMeta,
-    client::{Answer, Desk, Tag},
+    client::{Answer, RequestHandler, Tag},
     rsm::{Event, Job, MachineHalf, Plain, ProtocolHalf, Replica, Stop, Work},
 };
 
@@ -55,7 +55,7 @@ pub(crate) struct Server {
     jobs: VecDeque<(RunWhen, Job<Machine>)>,
     /// The index up to which the simulator allows the state machine to apply entries.
     applied: LogIndex,
-    handler: Desk<Machine, Caller>,
+    handler: RequestHandler<Machine, Caller>,
     clients: Clients,
     /// The number of workload requests received so far.
     submitted: u64,
@@ -107,7 +107,7 @@ impl Server {
         let number = boot.boot_id.0;
         let seed = boot.seed;
         let election_ns = options.election_max_ns;
-        let handler = Desk::new(&options);
+        let handler = RequestHandler::new(&options);
 
         let image = (!image.is_empty()).then_some(image);
         let replica = Replica::boot(options, boot, Plain(App::default()), image, now);
@@ -163,7 +163,7 @@ impl Server {
     /// Runs `work` on the protocol half, and records the index from which `work` extended the log.
     fn with_protocol<T>(
         &mut self,
-        work: impl FnOnce(&mut ProtocolHalf<Machine>, &mut Desk<Machine, Caller>) -> T,
+        work: impl FnOnce(&mut ProtocolHalf<Machine>, &mut RequestHandler<Machine, Caller>) -> T,
     ) -> T {
         let settled = self.protocol.take_settled();
         self.note_log(settled.log_from);
@@ -305,7 +305,7 @@ impl Server {
         self.now = now;
         match talk {
             Talk::Ask(line, tag, request) => {
-                let submit = |protocol: &mut _, handler: &mut Desk<Machine, Caller>| {
+                let submit = |protocol: &mut _, handler: &mut RequestHandler<Machine, Caller>| {
                     handler.ask_half(now, protocol, (line, tag), request);
                 };
                 self.with_protocol(submit);

@@ -5,10 +5,6 @@ use super::tree::Tree;
 /// The modules from lowest to highest. Each may import only those before it.
 pub(crate) const ORDER: [&str; 5] = ["wire", "driver", "rsm", "client", "server"];
 
-/// The driver re-exports the server's types under their original paths, but does not use them.
-const RE_EXPORT: &str = "pub use crate::server::";
-const RE_EXPORTING_FILE: &str = "raft-core/src/driver/mod.rs";
-
 /// Reports each line on which one of the modules in [`ORDER`] names a higher one.
 pub(crate) fn check(tree: &Tree) -> Vec<String> {
     let mut problems = Vec::new();
@@ -18,10 +14,6 @@ pub(crate) fn check(tree: &Tree) -> Vec<String> {
 
         for (at, line) in text.lines().enumerate() {
             let code = line.split("//").next().unwrap_or(line);
-            if path == RE_EXPORTING_FILE && code.starts_with(RE_EXPORT) {
-                continue;
-            }
-
             for higher in ORDER[rank + 1..].iter().filter(|higher| names_module(code, higher)) {
                 problems.push(format!("{path}:{}: `{}` imports `{higher}`", at + 1, ORDER[rank]));
             }
@@ -41,13 +33,12 @@ fn an_import_of_a_higher_module_is_reported() {
     let problems_in = |path: &str, text: &str| check(&Tree::of(&[(path, text)])).len();
     assert_eq!(problems_in("raft-core/src/wire/a.rs", "use crate::{\n    driver::Journal,\n};"), 1);
     assert_eq!(
-        problems_in("raft-core/src/driver/a.rs", "use crate::{client::Desk, rsm::Event};"),
+        problems_in("raft-core/src/driver/a.rs", "use crate::{client::Peers, rsm::Event};"),
         2
     );
     assert_eq!(problems_in("raft-core/src/driver/a.rs", "pub use crate::server::Server;"), 1);
-    assert_eq!(problems_in("raft-core/src/driver/mod.rs", "pub use crate::server::Server;"), 0);
     assert_eq!(
-        problems_in("raft-core/src/rsm/a.rs", "use crate::driver::Happened; // client::Desk"),
+        problems_in("raft-core/src/rsm/a.rs", "use crate::driver::Step; // client::Peers"),
         0
     );
 }

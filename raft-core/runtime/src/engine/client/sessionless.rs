@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{
     Instant, NodeId,
-    client::{Action, Answer, CallId, LightSession, Peers, Repeat, Tag},
+    client::{Action, Answer, CallId, SessionlessClient, Peers, Repeat, Tag},
     rsm::Machine,
 };
 
@@ -16,12 +16,12 @@ use crate::{
     util::earliest,
 };
 
-/// The maximum number of requests in flight, which is the limit of a [`LightSession`].
+/// The maximum number of requests in flight, which is the limit of a [`SessionlessClient`].
 const IN_FLIGHT_MAX: usize = 1_024;
 
 /// Requests whose callers wait for a `T`, which `convert` extracts from the final answer.
 pub(super) struct Sessionless<M: Machine, T> {
-    client: LightSession<M>,
+    client: SessionlessClient<M>,
     convert: fn(AnswerOf<M>) -> Result<T>,
     backlog: Backlog<(RequestOf<M>, Reply<T>)>,
     in_flight: BTreeMap<CallId, InFlight<T>>,
@@ -41,7 +41,7 @@ impl<M: Machine<Command: Clone, Query: Clone>, T> Sessionless<M, T> {
         nonce: u128,
         convert: fn(AnswerOf<M>) -> Result<T>,
     ) -> Self {
-        let mut client = LightSession::new(peers, answer_ns).with_nonce(nonce).over_streams();
+        let mut client = SessionlessClient::new(peers, answer_ns).with_nonce(nonce).over_streams();
         client.set_boundary(boundary::FOR_CORE);
         Self {
             client,
@@ -59,11 +59,11 @@ impl<M: Machine<Command: Clone, Query: Clone>, T> Sessionless<M, T> {
     }
 
     /// Returns the core's client if the request with this tag is one of these.
-    pub(super) fn owner_of(&mut self, tag: Tag) -> Option<&mut LightSession<M>> {
+    pub(super) fn owner_of(&mut self, tag: Tag) -> Option<&mut SessionlessClient<M>> {
         self.in_flight.contains_key(&tag.call).then_some(&mut self.client)
     }
 
-    pub(super) const fn client(&mut self) -> &mut LightSession<M> {
+    pub(super) const fn client(&mut self) -> &mut SessionlessClient<M> {
         &mut self.client
     }
 

@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use raft_core::{Instant, LogIndex, driver::MachineTask, rsm::Format};
+use raft_core::{Instant, LogIndex, server::MachineTask, rsm::Format};
 
 use super::work::Task;
 

@@ -27,7 +27,7 @@ use raft_core::{
     Bootstrap, BootstrapError, ChangeError, ConfigChange, Envelope, Input, Instant, Node, NodeId,
     ReadEntries,
     client::protocol::Book,
-    driver::{Batch, Figure, SnapshotFile, StoredSnapshot},
+    driver::{Batch, SnapshotFile, StoredSnapshot}, server::Figure,
     rsm::{Adoption, ComparisonId, Syntax},
 };
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use raft_core::{
     Incarnation, Options,
-    driver::Server,
+    server::Server,
     rsm::{Format, MachineHalf},
 };
 

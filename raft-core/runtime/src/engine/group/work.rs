@@ -6,7 +6,7 @@ use std::sync::Arc;
 use raft_core::{
     LogIndex, LogPosition, SnapshotMeta,
     client::protocol::{Book, Operated},
-    driver::{Fact, FileTask, MachineTask, SnapshotFile},
+    driver::SnapshotFile, server::{Fact, FileTask, MachineTask},
     rsm::{ComparisonId, DatabaseError, EventQueue, Format, HostFailure, Job, MachineHalf, Report},
 };
 

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use raft_core::{Instant, LogIndex, Node, NodeId, Role, Term, driver::Figure};
+use raft_core::{Instant, LogIndex, Node, NodeId, Role, Term, server::Figure};
 
 use super::{comparison, report::Report};
 use crate::engine::{

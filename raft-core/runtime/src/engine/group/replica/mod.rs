@@ -21,7 +21,7 @@ use raft_core::{
         Never, Request, Tag,
         protocol::{Book, Frame, FrameOf},
     },
-    driver::{Batch, Fact, Figure, Halted, Server, SnapshotFile, StoredSnapshot, Todo, Who},
+    driver::{Batch, SnapshotFile, StoredSnapshot}, server::{Fact, Figure, Halted, Server, Todo, Who},
     rsm::{Adoption, ComparisonId, Event, Format, MachineHalf, Reader, Stop, Write},
 };
 
@@ -522,8 +522,8 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     }
 
     fn report_to(&mut self, now: Instant, observer: &mut dyn Observer) {
-        let happened = self.server.replica_mut().take_recorded();
-        observer.observe(now, self.server.node(), self.server.journal().log(), happened);
+        let steps = self.server.replica_mut().take_recorded();
+        observer.observe(now, self.server.node(), self.server.journal().log(), steps);
     }
 
     fn bootstrap(&mut self, now: Instant, bootstrap: Bootstrap) -> Result<(), BootstrapError> {

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use raft_core::{
     Input, Instant,
-    driver::{Fact, MachineTask},
+    server::{Fact, MachineTask},
     rsm::{Event, Format, Job},
 };
 

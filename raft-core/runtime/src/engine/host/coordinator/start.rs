@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use raft_core::{
     Bootstrap, ClusterId, Configuration, Instant, Options,
-    driver::Server,
+    server::Server,
     rsm::{DatabaseError, Format, MachineHalf},
 };
 use rand::{Rng, RngExt};

@@ -125,7 +125,7 @@ impl Member {
     pub(super) fn turn(&mut self, io: &mut Io<'_>, in_flight: &mut usize) -> Result<()> {
         let now = self.replica.clock(io.now);
         self.replica.group.set_out_of_space(io.disk.is_low());
-        self.share_retention(io.now, io.shared.open_count.saturating_sub(1));
+        self.share_retention(io.shared.open_count.saturating_sub(1));
         if io.shared.allows_descriptions {
             self.replica.group.allow_descriptions();
         }
@@ -172,7 +172,7 @@ impl Member {
         }
 
         self.report_steps(io.now);
-        self.limit_cache(io.disk.cache_bytes / u64::from(io.shared.open_count.max(1)));
+        self.replica.group.limit_cache(io.disk.cache_bytes / u64::from(io.shared.open_count.max(1)));
         self.update_row(io)?;
         self.advance_idling(io);
         self.notify_handle(io);
@@ -208,23 +208,10 @@ impl Member {
         }
     }
 
-    fn share_retention(&mut self, now: Instant, others: u32) {
-        if self.other_groups == others {
-            return;
-        }
-
-        self.other_groups = others;
-        self.report_steps(now);
-        self.replica.group.share_retention_with(others);
-        if let Some(observer) = &mut self.observer {
-            observer.on_retention_shared(others);
-        }
-    }
-
-    fn limit_cache(&mut self, bytes_max: u64) {
-        self.replica.group.limit_cache(bytes_max);
-        if let Some(observer) = &mut self.observer {
-            observer.on_cache_limited(bytes_max);
+    fn share_retention(&mut self, others: u32) {
+        if self.other_groups != others {
+            self.other_groups = others;
+            self.replica.group.share_retention_with(others);
         }
     }
 

@@ -54,7 +54,7 @@ mod wakes;
 
 use std::{collections::BTreeMap, mem};
 
-use raft_core::{GroupId, Incarnation, Instant, Membership, Node, NodeId, Options, driver::Figure};
+use raft_core::{GroupId, Incarnation, Instant, Membership, Node, NodeId, Options, server::Figure};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
