@@ -115,8 +115,7 @@ impl Recorder {
     fn begin(&mut self, now: Instant, node: &Node, log: &MemoryLog, beginning: Beginning) {
         let since_1970 = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let unix_ns = since_1970.as_nanos() as u64;
-        let checkpoint =
-            Checkpoint::new(node, log, now, unix_ns, beginning);
+        let checkpoint = Checkpoint::new(node, log, now, unix_ns, beginning);
 
         self.shared.is_part_full.store(false, Relaxed);
         self.has_gap = self.tasks.try_send(Task::Begin(checkpoint.into())).is_err();
@@ -168,7 +167,8 @@ fn write(fs: &OsFs, limit: u64, tasks: &Receiver<Task>, shared: &Shared) -> io::
                 let bytes = checkpoint.encode();
                 let full_size = bytes.len() as u64 + (limit / PARTS).max(bytes.len() as u64);
                 let file = next_file(fs, checkpoint.state.id, limit.saturating_sub(full_size))?;
-                part = Some(Part { file, encoder: Encoder::after(&checkpoint), size: 0, full_size });
+                part =
+                    Some(Part { file, encoder: Encoder::after(&checkpoint), size: 0, full_size });
                 bytes
             }
             Task::Steps(steps, bytes) => {

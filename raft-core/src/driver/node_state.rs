@@ -170,7 +170,15 @@ impl NodeState {
 impl PeerState {
     const fn of(status: PeerStatus) -> Self {
         let PeerStatus {
-            peer, state, silent, matched, next, applied, inflight, inflight_bytes, ..
+            peer,
+            state,
+            silent,
+            matched,
+            next,
+            applied,
+            inflight,
+            inflight_bytes,
+            ..
         } = status;
         let is_replaced = status.replaced_by.is_some();
         Self { peer, state, silent, is_replaced, matched, next, applied, inflight, inflight_bytes }

@@ -71,8 +71,8 @@ impl Node {
         let hard = &self.hard;
         // The group's leader may reach an initial voter first, and then fail before it has sent the
         // snapshot. The group would lack this node's vote.
-        let has_only_learned_term = hard.cluster == self.cluster_id(bootstrap)
-            && hard.vote.is_none();
+        let has_only_learned_term =
+            hard.cluster == self.cluster_id(bootstrap) && hard.vote.is_none();
 
         // There is no need to check for a log or snapshot, because either implies a configuration.
         if hard.term > Term::ZERO && !has_only_learned_term {

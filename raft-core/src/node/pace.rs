@@ -4,9 +4,7 @@
 //! than a follower's election timeout, the follower would depose it. With slow disks that happens
 //! before the leader can commit, so the members would never come to agree.
 
-use crate::{
-    membership::markers::Markers, node::Node, settings::Settings, types::NodeId,
-};
+use crate::{membership::markers::Markers, node::Node, settings::Settings, types::NodeId};
 
 /// The shortest and the longest election timeout.
 #[derive(Clone, Copy, PartialEq, Eq)]

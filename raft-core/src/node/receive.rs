@@ -83,7 +83,7 @@ impl Node {
         let Some(peer) = self.peer_mut(envelope.from) else { return };
 
         peer.progress.supply.replaced_by = envelope.from_incarnation;
-            peer.doubt_disk(round);
+        peer.doubt_disk(round);
         self.changed(Changed::PROGRESS);
     }
 
@@ -166,10 +166,7 @@ impl Node {
             if let Some(peer) = self.peer_mut(from)
                 && peer.incarnation != envelope.from_incarnation
             {
-                peer.reset_for_incarnation(
-                    envelope.from_incarnation,
-                    Progress::default(),
-                );
+                peer.reset_for_incarnation(envelope.from_incarnation, Progress::default());
             }
             self.queue_not_member(from, envelope.term, last);
             self.leave_fast_path();
@@ -257,7 +254,7 @@ impl Node {
             peer.content = content;
             peer.counts_from = counts_from;
             peer.incarnation_unlisted = true;
-                peer.distrust_rounds_upto(distrusted_round);
+            peer.distrust_rounds_upto(distrusted_round);
         }
     }
 

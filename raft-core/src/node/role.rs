@@ -15,7 +15,7 @@ use crate::{
     role::{
         clock::LeaderClock,
         heard::KnownCommit,
-        state::{Rivalry, Leader, RoleState},
+        state::{Leader, Rivalry, RoleState},
         transfer::AbortedTransfers,
     },
     types::{LogIndex, NodeId, Role, Term},
@@ -258,8 +258,8 @@ impl Node {
             elected_in_ns: self.now.since(self.role_since),
         })));
         self.leader = Some(self.hard.node);
-            self.election.waited = false;
-            self.election.slow_losses = 0;
+        self.election.waited = false;
+        self.election.slow_losses = 0;
         self.verified = LogIndex::ZERO;
         self.answer.reset();
         self.changed(Changed::ROLE);

@@ -332,8 +332,7 @@ impl Node {
         // does not wait if that snapshot ends between an entry and its skip, and so cannot be sent.
         let is_futile = self.is_overdue() || self.skips.straddle(self.snapshots.newest_index());
 
-        is_futile
-            && self.skips.blocks_snapshot(self.machine.emitted, self.commit)
+        is_futile && self.skips.blocks_snapshot(self.machine.emitted, self.commit)
     }
 
     /// Returns the commit index to put in an append to `peer` that ends at index `end`.

@@ -317,11 +317,7 @@ impl Peer {
     /// The peer keeps whether it may hold stubs, and a non-member keeps its next removal notice. Which
     /// disk has acknowledged entries is kept too: if the peer later requests a snapshot for an empty disk
     /// under that incarnation, the disk was wiped.
-    pub(crate) fn reset_for_incarnation(
-        &mut self,
-        incarnation: Incarnation,
-        progress: Progress,
-    ) {
+    pub(crate) fn reset_for_incarnation(&mut self, incarnation: Incarnation, progress: Progress) {
         let former = self.former_disk();
         let may_hold_stubs = self.may_hold_stubs;
         self.end_departure();
@@ -437,8 +433,7 @@ pub(crate) struct Removal {
 }
 
 impl Empty for Removal {
-    const EMPTY: &'static Self =
-        &Self { departure: None, notify_at: OptionalInstant::NONE };
+    const EMPTY: &'static Self = &Self { departure: None, notify_at: OptionalInstant::NONE };
 }
 
 /// The state of a removed peer that the leader keeps replicating to until it knows of its removal.

@@ -1,7 +1,7 @@
 //! The leader's record of the snapshots that a peer needs and has been sent.
 
 use crate::{
-    base::{lazy::Empty},
+    base::lazy::Empty,
     snapshot::meta::SnapshotMeta,
     types::{Incarnation, Instant, LogIndex},
 };

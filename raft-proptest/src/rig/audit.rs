@@ -3,7 +3,7 @@
 //! The checks observe the node from outside. They need to track only the durable contents of the
 //! disk, the entries emitted for apply, and the pending tickets. Thesis Fig. 3.1.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_cluster::Disk;
 use raft_core::{
@@ -246,26 +246,42 @@ pub(super) fn nothing_changed(
         return Ok(());
     }
 
-    let fields = old.as_object().into_iter().flatten();
-    let changed: Vec<&String> = fields
-        .filter(|(name, value)| new.get(name.as_str()) != Some(value))
-        .map(|(name, _)| name)
-        .collect();
+    let differs = |name: &&String| old.get(*name) != new.get(*name);
+    let changed: Vec<&String> = old.keys().filter(differs).collect();
     Err(format!("the node rejected {input:?} ({rejected}), but its fields {changed:?} changed"))
 }
 
-/// Serialises `node` without the fields that a rejected input may change.
-fn without_bookkeeping(node: &Node) -> Result<serde_json::Value, String> {
-    const BOOKKEEPING: [&str; 7] =
-        ["accepted", "rejections", "clock_regressions", "clock_back", "notes", "unsettled", "calm"];
+/// Returns the text of each field of `node`, except the fields that a rejected input may change.
+fn without_bookkeeping(node: &Node) -> Result<BTreeMap<String, String>, String> {
+    const BOOKKEEPING: [&str; 9] = [
+        "accepted",
+        "rejections",
+        "clock_regressions",
+        "clock_back",
+        "notes",
+        "unsettled",
+        "fast",
+        "due",
+        "spare",
+    ];
 
-    let mut value = serde_json::to_value(node).map_err(|error| error.to_string())?;
-    if let Some(fields) = value.as_object_mut() {
-        for name in BOOKKEEPING {
-            fields.remove(name).ok_or_else(|| {
-                format!("the serialised node has no field {name}; update this list")
-            })?;
+    let printed = format!("{node:#?}");
+    let mut fields: Vec<(String, String)> = Vec::new();
+    for line in printed.lines() {
+        // Only the node's own fields have their name at the first level of indentation.
+        let own = line.strip_prefix("    ").filter(|rest| rest.starts_with(char::is_alphabetic));
+        if let Some((name, value)) = own.and_then(|field| field.split_once(':')) {
+            fields.push((name.to_owned(), value.to_owned()));
+        } else if let Some((_, value)) = fields.last_mut() {
+            value.push_str(line);
         }
     }
-    Ok(value)
+
+    let mut fields = BTreeMap::from_iter(fields);
+    for name in BOOKKEEPING {
+        fields
+            .remove(name)
+            .ok_or_else(|| format!("a node has no field {name}; update this list"))?;
+    }
+    Ok(fields)
 }

@@ -59,29 +59,16 @@ impl Tape {
         &self.outputs
     }
 
-    /// Replays the recording on a newly booted node. Before event number `at`, the node is passed
-    /// to `between`, and the replay continues with the node that `between` returns. This can be
-    /// used to test a serialisation round trip in the middle of a run.
+    /// Replays the recording on a newly booted node.
     ///
     /// # Errors
-    /// Returns an error if the node cannot boot or if `between` fails.
-    pub fn replay(
-        &self,
-        at: usize,
-        between: impl FnOnce(Node) -> Result<Node, String>,
-    ) -> Result<Replayed, String> {
+    /// Returns an error if the node cannot boot.
+    pub fn replay(&self) -> Result<Replayed, String> {
         let mut node = Node::boot(self.options.clone(), self.boot.clone(), self.at)
             .map_err(|error| error.to_string())?;
 
         let mut outputs = Vec::new();
-        let mut between = Some(between);
-        for (number, event) in self.events.iter().enumerate() {
-            if number >= at
-                && let Some(between) = between.take()
-            {
-                node = between(node)?;
-            }
-
+        for event in &self.events {
             match event {
                 // Rejected inputs are replayed too, because they update the node's counters.
                 TapeEvent::Step(now, input) => drop(node.step(*now, input.clone())),

@@ -287,7 +287,7 @@ fn outputs_and_step_results_round_trip() {
 }
 
 #[test]
-fn a_running_node_and_its_outputs_round_trip() {
+fn the_outputs_and_the_status_of_a_running_node_round_trip() {
     let hard = HardState::new(ClusterId(1), GroupId(1), NodeId(1), Incarnation(1));
     let voters = Configuration::new([NodeId(1)]).unwrap();
     let boot = Boot::new(BootId(1), 1, hard, voters);
@@ -298,7 +298,6 @@ fn a_running_node_and_its_outputs_round_trip() {
         now = node.deadline().unwrap_or(now).max(now);
         let _ = node.step(now, Input::Tick);
         let _ = node.propose(now, Bytes::copy_from_slice(&[round]));
-        assert_round_trip(&node);
 
         while let Some(output) = node.poll() {
             assert_round_trip(&output);

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use raft_core::{
     Bootstrap, Configuration, Input, Instant, NodeId, Options, Output, SnapshotMeta, StageId,
-    driver::SnapshotFile, server::{Fact, FileTask, MachineTask, Todo},
+    driver::SnapshotFile,
     rsm::{
         Event, Machine, MachineHalf, Plain, Write,
         machines::{Counter, CounterCommand},
     },
+    server::{Fact, FileTask, MachineTask, Todo},
 };
 use raft_proptest::conform::Disk;
 use raft_runtime::store::{

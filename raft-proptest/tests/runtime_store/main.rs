@@ -15,8 +15,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use raft_core::{
     ClusterId, Entries, Entry, EntryKind, GroupId, HardState, Incarnation, LogIndex, LogPosition,
     NodeId, Options, Term,
-    server::Server,
     rsm::{Plain, machines::Counter},
+    server::Server,
 };
 use raft_proptest::conform::Disk;
 use raft_runtime::store::{Fs, OpenStore, Storage, StorageOptions, StoreError, Update};

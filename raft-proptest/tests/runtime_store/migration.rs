@@ -7,8 +7,9 @@ use std::{fs, path::Path};
 use raft_core::{
     GroupId, Options,
     chunk::SnapshotDigest,
-    driver::{Journal, MemoryLog}, server::Server,
+    driver::{Journal, MemoryLog},
     rsm::machines::Kv,
+    server::Server,
 };
 use raft_proptest::conform::Disk;
 use raft_runtime::store::StoreError;

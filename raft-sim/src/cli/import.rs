@@ -1,5 +1,4 @@
-//! The `import` command, and `replay` for recordings. Both re-execute what real servers recorded
-//! and check it.
+//! The `import` command, and `replay` for recordings. Both read what real servers recorded.
 
 use std::path::Path;
 
@@ -16,7 +15,7 @@ fn is_recording(path: &Path) -> bool {
     is_part(path) || inside.into_iter().any(|file| is_part(&file.path()))
 }
 
-/// Replays each recording in isolation. Returns `None` unless all the files are recordings.
+/// Explains each recording in isolation. Returns `None` unless all the files are recordings.
 ///
 /// # Errors
 /// Fails if a recording cannot be read.
@@ -45,30 +44,29 @@ mod imp {
         cli::{print, resolve, run::exit_of},
         files,
         oracle::OracleLevel,
-        recording::{Imported, Replayed, import, import_without_rules, verify},
+        recording::{Imported, Summary, import, import_without_rules, summarize},
         story::{self, Detail},
         trace::write::write_trace,
     };
 
-    /// Replays each recording separately, checks that its node reproduces the recorded digests, and
-    /// explains the run.
+    /// Reads each recording separately, and explains the run without checking any rule.
     pub(super) fn replay_each(args: &ReplayArgs) -> Result<Exit, CliError> {
         let mut exit = Exit::Clean;
         let mut all = Vec::new();
         for path in &args.files {
             let paths = std::slice::from_ref(path);
             let imported = import(paths, &[], OracleLevel::None);
-            // If only the log index is too high for an explanation, the digests are still compared.
-            let (replayed, verdict) = match &imported {
+            // If only the log index is too high for an explanation, the files are still read.
+            let (summaries, verdict) = match &imported {
                 Ok(imported) => (imported.nodes.clone(), exit_of(&imported.outcome.verdict)),
-                Err(_) => (verify(paths)?, Exit::Clean),
+                Err(_) => (summarize(paths)?, Exit::Clean),
             };
-            exit = exit.worse(verdict).worse(exit_of_digests(&replayed));
+            exit = exit.worse(verdict);
 
             if args.output.json {
-                all.extend(nodes(&replayed));
+                all.extend(nodes(&summaries));
             } else if !args.output.quiet || exit != Exit::Clean {
-                print_nodes(&replayed)?;
+                print_nodes(&summaries)?;
                 match &imported {
                     Ok(imported) => print_explanation(imported)?,
                     Err(why) => print::result(&format!("\nThere is no explanation: {why}"))?,
@@ -90,7 +88,7 @@ mod imp {
         // A write error is returned last, so that it does not hide the verdict.
         let saved = files::write(&out, write_trace(&imported.trace()).as_bytes());
 
-        let exit = exit_of(&imported.outcome.verdict).worse(exit_of_digests(&imported.nodes));
+        let exit = exit_of(&imported.outcome.verdict);
         if args.output.json {
             let value = json!({
                 "trace": saved.is_ok().then_some(&out),
@@ -107,12 +105,7 @@ mod imp {
         saved.map(|()| exit)
     }
 
-    fn exit_of_digests(nodes: &[Replayed]) -> Exit {
-        let has_diverged = nodes.iter().any(|node| node.astray.is_some());
-        if has_diverged { Exit::Nondeterminism } else { Exit::Clean }
-    }
-
-    fn print_nodes(nodes: &[Replayed]) -> Result<(), CliError> {
+    fn print_nodes(nodes: &[Summary]) -> Result<(), CliError> {
         nodes.iter().try_for_each(|node| print::result(&node.to_string()))
     }
 
@@ -130,22 +123,20 @@ mod imp {
         print::result(&format!("\n{}", explanation.trim_end()))
     }
 
-    fn nodes(replayed: &[Replayed]) -> Vec<raft_json::Value> {
-        let nodes = replayed.iter().map(|node| {
+    fn nodes(summaries: &[Summary]) -> Vec<raft_json::Value> {
+        let nodes = summaries.iter().map(|node| {
             json!({
                 "node": node.node.0,
-                "inputs": node.steps,
+                "inputs": node.inputs,
+                "outputs": node.outputs,
                 "starts": node.starts,
-                "digests": node.digests,
-                "digest": format!("{:016x}", node.digest),
-                "astray": node.astray,
             })
         });
         nodes.collect()
     }
 }
 
-/// Importing needs the serialised form of a node, which only the feature `recordings` provides.
+/// The decoder of recordings needs the feature `recordings`.
 #[cfg(not(feature = "recordings"))]
 mod imp {
     use std::path::PathBuf;

@@ -1,6 +1,9 @@
 //! The rules for a server of the runtime as a whole: its disk, its repair, its handle and its resources.
 
-use raft_core::{Input, LogIndex, Node, NodeId, Role, Term, driver::SnapshotFile};
+use raft_core::{
+    Input, LogIndex, Node, NodeId, Role, Term,
+    driver::{NodeState, SnapshotFile},
+};
 use raft_runtime::engine::Queue;
 
 use super::{About, Checked, Defect, Details};
@@ -18,17 +21,21 @@ pub(crate) fn check_start(node: NodeId, loss: Option<String>) -> Checked {
 }
 
 /// Checks that `leader` did not know of the entries that `follower` has lost in a rollback, because the
-/// follower has replied to it instead of stopping.
-pub(crate) fn check_reminder(leader: &Node, follower: &Node) -> Checked {
-    let id = follower.id();
-    let last = follower.last().index;
-    let disk = follower.status().incarnation;
-    if leader.role() != Role::Leader || leader.term() != follower.term() {
+/// follower has replied to it instead of stopping. `term_at` looks up the follower's log.
+pub(crate) fn check_reminder(
+    leader: &Node,
+    follower: &NodeState,
+    term_at: impl Fn(LogIndex) -> Option<Term>,
+) -> Checked {
+    let id = follower.id;
+    let last = follower.last.index;
+    let disk = follower.incarnation;
+    if leader.role() != Role::Leader || leader.term() != follower.term {
         return Defect::RollbackUnnoticed.check(id, None);
     }
 
     let lacks = |index| {
-        let terms = leader.term_at(index).zip(follower.term_at(index));
+        let terms = leader.term_at(index).zip(term_at(index));
         index > last || terms.is_some_and(|(expected, actual)| expected != actual)
     };
     let known = leader
@@ -102,15 +109,15 @@ pub(crate) struct Durable {
 /// Checks that `leader` counts on no entry that a follower does not have. `disk_of` returns the durable
 /// state of each follower that has never lost any.
 pub(crate) fn check_match_indexes(
-    leader: &Node,
+    leader: &NodeState,
     disk_of: impl Fn(NodeId) -> Option<Durable>,
 ) -> Checked {
-    let id = leader.id();
-    let problem = leader.peers().find_map(|progress| {
+    let id = leader.id;
+    let problem = leader.peers.iter().find_map(|progress| {
         let peer = progress.peer;
         let matched = progress.matched;
         // A later leader may truncate the log.
-        let last = disk_of(peer).filter(|disk| disk.term <= leader.term())?.last;
+        let last = disk_of(peer).filter(|disk| disk.term <= leader.term)?.last;
         (last < matched).then(|| {
             format!("{id} has the match index {matched} for {peer}, whose disk ends at {last}")
                 .about(&[&id, &peer, &matched, &last])

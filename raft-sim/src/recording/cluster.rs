@@ -11,13 +11,14 @@ use std::{
 };
 
 use raft_core::{
-    Envelope, Input, LogIndex, Message, NodeId, Output, driver::recording::Checkpoint,
+    Envelope, Input, LogIndex, Message, NodeId, Output,
+    driver::{NodeState, Step, recording::Checkpoint},
 };
 
 use super::{
     Imported,
     files::{NodeRecording, find},
-    node::{NextStep, ReplayNode},
+    node::{NextStep, RecordedNode},
 };
 use crate::{
     error::CliError,
@@ -29,7 +30,7 @@ use crate::{
         check::{ELECTION_MIN_NS, VOTERS_MAX},
         swarm,
     },
-    tape::{Disk, Reporter, Step, unknown},
+    tape::{Disk, Reporter, unknown},
     units::Ns,
     world::observe::Watch,
 };
@@ -68,7 +69,7 @@ const NEED_LAST_STEPS: [Rule; 3] =
 type MessageKey = (NodeId, NodeId, [u64; 6]);
 
 struct Cluster {
-    replays: Vec<ReplayNode>,
+    nodes: Vec<RecordedNode>,
     watch: Watch,
     /// The Unix time at which the run starts, in nanoseconds.
     start: u64,
@@ -84,7 +85,7 @@ struct Cluster {
     missing: BTreeSet<NodeId>,
 }
 
-/// The parts that a replay has found to be missing from the recordings.
+/// The parts that a merge has found to be missing from the recordings.
 struct Gaps {
     /// See [`Cluster::unrecorded`].
     entries: LogIndex,
@@ -92,7 +93,7 @@ struct Gaps {
     uncheckable: Option<Rule>,
 }
 
-/// Replays the recordings as one run. If they turn out to have gaps, replays again without the rules
+/// Merges the recordings into one run. If they turn out to have gaps, merges again without the rules
 /// that need the missing parts.
 pub(super) fn join(
     paths: &[PathBuf],
@@ -109,14 +110,14 @@ pub(super) fn join(
         return Ok(imported);
     }
 
-    // A violation ends a replay, so only a replay without checks sees every snapshot.
+    // A violation ends a merge, so only a merge without checks sees every snapshot.
     let (_, gaps) = join_all(find(paths)?, without, OracleLevel::None, LogIndex::ZERO)?;
     let (imported, _) =
         join_all(find(paths)?, without.with(&NEED_ALL_VOTERS), level, gaps.entries)?;
     Ok(imported)
 }
 
-/// Replays `recordings` without comparing the entries up to `unrecorded`.
+/// Merges `recordings` without comparing the entries up to `unrecorded`.
 fn join_all(
     recordings: Vec<NodeRecording>,
     without: RuleSet,
@@ -129,24 +130,23 @@ fn join_all(
     let history_end = first_parts.clone().filter(|part| !part.blank).map(|part| part.unix_ns).max();
     let earliest = first_parts.map(|part| part.unix_ns).min();
 
-    let replays = recordings
+    let nodes = recordings
         .into_iter()
-        .map(|recording| ReplayNode::open(recording, history_end.unwrap_or_default()));
-    let replays = replays.collect::<Result<Vec<ReplayNode>, _>>()?;
-    let inherited_upto = replays.iter().map(|replay| replay.replica.node.commit()).max();
+        .map(|recording| RecordedNode::open(recording, history_end.unwrap_or_default()));
+    let nodes = nodes.collect::<Result<Vec<RecordedNode>, _>>()?;
+    let inherited_upto = nodes.iter().map(|recorded| recorded.replica.state.commit).max();
     let inherited_upto = inherited_upto.unwrap_or_default().max(unrecorded);
 
     let without = if history_end.is_some() { without.with(&NEED_FULL_HISTORY) } else { without };
-    let recorded: Vec<NodeId> = replays.iter().map(ReplayNode::id).collect();
-    let known =
-        replays.iter().map(|replay| replay.replica.node.configuration_in_force_ref().voters());
-    let voters = known.filter(|voters| !voters.is_empty()).last().unwrap_or(&recorded).to_vec();
+    let ids: Vec<NodeId> = nodes.iter().map(RecordedNode::id).collect();
+    let known = nodes.iter().map(|recorded| recorded.replica.state.configuration.voters());
+    let voters = known.filter(|voters| !voters.is_empty()).last().unwrap_or(&ids).to_vec();
     let promises = Promises { bounded: false, linearizable_reads: false, ..Promises::ALL };
     let setup =
         OracleSetup { voters: &voters, promises, without: &[], level, clock_error_ppm: 1_000 };
 
     let mut cluster = Cluster {
-        replays,
+        nodes,
         watch: Watch::new(Oracles::new(setup).with_step_rules().ignoring(without), true),
         start: history_end.or(earliest).unwrap_or_default(),
         reporter: Reporter::new(inherited_upto),
@@ -164,15 +164,13 @@ fn join_all(
 }
 
 impl Cluster {
-    /// Replays all items in time order. If `has_past` is set, the nodes are already running when
+    /// Reports all items in time order. If `has_past` is set, the nodes are already running when
     /// the run starts.
     fn run(&mut self, has_past: bool) -> Result<(), CliError> {
-        let mut awaits_boot = vec![!has_past; self.replays.len()];
+        let mut awaits_boot = vec![!has_past; self.nodes.len()];
         if has_past {
-            for n in 0..self.replays.len() {
-                if self.replays[n]
-                    .peek()
-                    .is_none_or(|(_, next)| !matches!(next, NextStep::Start(_)))
+            for n in 0..self.nodes.len() {
+                if self.nodes[n].peek().is_none_or(|(_, next)| !matches!(next, NextStep::Start(_)))
                 {
                     self.report_boot(n, self.start);
                 }
@@ -188,33 +186,31 @@ impl Cluster {
                 self.report_boot(n, unix);
             }
 
-            match self.replays[n].take() {
-                Some(NextStep::Turn { now, input, polls }) => {
-                    if let Some(Input::Receive(message)) = &input {
+            match self.nodes[n].take() {
+                Some(NextStep::Turn(step)) => {
+                    if let Some(Input::Receive(message)) = &step.input {
                         self.on_receipt(message);
                     }
-                    let step = self.replays[n].step(now, input, polls);
                     self.report(n, unix, &step);
                 }
                 Some(NextStep::End(next)) => self.end(n, next),
                 Some(NextStep::Start(checkpoint)) => {
-                    self.replays[n].replica.disk =
-                        self.reporter.disk_of(&self.watch, &checkpoint.disk);
-                    self.replays[n].replica.node = checkpoint.node;
+                    let disk = self.reporter.disk_at(&self.watch, &checkpoint);
+                    self.nodes[n].restart(&checkpoint, disk);
                     self.report_boot(n, unix);
                 }
                 None => {}
             }
-            self.replays[n].advance()?;
+            self.nodes[n].advance()?;
         }
         Ok(())
     }
 
     /// Returns the node whose item comes next, and the item's Unix time.
     fn next_node(&self) -> Option<(usize, u64)> {
-        let times = self.replays.iter().enumerate();
+        let times = self.nodes.iter().enumerate();
         let mut times: Vec<(u64, usize)> =
-            times.filter_map(|(n, replay)| Some((replay.peek()?.0, n))).collect();
+            times.filter_map(|(n, recorded)| Some((recorded.peek()?.0, n))).collect();
         times.sort_unstable();
 
         let ready = times.iter().find(|(at, n)| !self.is_early(*at, *n));
@@ -225,37 +221,26 @@ impl Cluster {
     /// Returns whether node `n` is about to receive a heartbeat that its leader could send now.
     /// `raft-runtime` adds such heartbeats to those of the node, so no recording shows them as sent.
     fn awaits_extra_heartbeat(&self, n: usize) -> bool {
-        let Some((_, NextStep::Turn { input: Some(Input::Receive(envelope)), .. })) =
-            self.replays[n].peek()
-        else {
-            return false;
-        };
+        let Some(envelope) = self.nodes[n].next_message() else { return false };
         let Message::AppendEntries(append) = &envelope.message else { return false };
 
-        let could_send = |node: &raft_core::Node| {
-            node.id() == envelope.from
-                && node.term() >= envelope.term
-                && node.commit() >= append.commit
+        let could_send = |node: &NodeState| {
+            node.id == envelope.from && node.term >= envelope.term && node.commit >= append.commit
         };
         append.entries.is_empty()
-            && self.replays.iter().any(|replay| could_send(&replay.replica.node))
+            && self.nodes.iter().any(|recorded| could_send(&recorded.replica.state))
     }
 
     /// Returns whether node `n` is about to receive a message that its sender may not have sent
     /// yet.
     fn is_early(&self, at: u64, n: usize) -> bool {
-        let replay = &self.replays[n];
-        let Some((_, NextStep::Turn { input: Some(Input::Receive(message)), .. })) = replay.peek()
-        else {
-            return false;
-        };
-
+        let Some(message) = self.nodes[n].next_message() else { return false };
         if self.in_flight.contains_key(&message_key(message)) {
             return false;
         }
 
-        let sender = self.replays.iter().find(|sender| sender.id() == message.from);
-        let Some((then, next)) = sender.and_then(ReplayNode::peek) else { return false };
+        let sender = self.nodes.iter().find(|sender| sender.id() == message.from);
+        let Some((then, next)) = sender.and_then(RecordedNode::peek) else { return false };
 
         // Most messages of a sender that is down count as its last, unrecorded ones.
         if let NextStep::End(restart) | NextStep::Start(restart) = next
@@ -275,16 +260,16 @@ impl Cluster {
     /// when the run starts.
     fn report_boot(&mut self, n: usize, unix: u64) {
         self.advance_time(unix);
-        let replay = &mut self.replays[n];
-        replay.replayed.starts += 1;
-        self.reporter.boot(&mut self.watch, &mut replay.replica);
+        let recorded = &mut self.nodes[n];
+        recorded.summary.starts += 1;
+        self.reporter.boot(&mut self.watch, &mut recorded.replica);
     }
 
     /// Reports the end of a process as a crash. The disk contents at its next start show what
     /// survived.
     fn end(&mut self, n: usize, next: Box<Checkpoint>) {
-        let found = self.reporter.disk_of(&self.watch, &next.disk);
-        let node = self.replays[n].id();
+        let found = self.reporter.disk_at(&self.watch, &next);
+        let node = self.nodes[n].id();
         let ended = self.watch.now.saturating_add(self.start);
         let down = next.unix_ns.saturating_sub(ended);
         let fault = Fault::Kill { node: node.0, down_ns: down, again_after_ns: 0 };
@@ -297,7 +282,7 @@ impl Cluster {
 
         // Losing state that was reported as durable is a violation, because other nodes may rely on
         // it.
-        if let Some(loss) = describe_loss(&self.replays[n].replica.disk, &found) {
+        if let Some(loss) = describe_loss(&self.nodes[n].replica.disk, &found) {
             let reason = format!("{node} {loss}");
             self.watch.note(|| reason.clone());
             let oracle = OracleId::PersistBeforeSend;
@@ -312,7 +297,7 @@ impl Cluster {
             power_loss: false,
         });
         self.watch.end();
-        self.replays[n].await_start(next);
+        self.nodes[n].await_start(next);
     }
 
     fn advance_time(&mut self, unix: u64) {
@@ -336,11 +321,12 @@ impl Cluster {
 
     /// Reports one step of node `n`, and keeps track of the messages that it sends.
     fn report(&mut self, n: usize, unix: u64, step: &Step) {
-        let node = &self.replays[n].replica.node;
-        let unrecorded = |voter: &&NodeId| self.replays.iter().all(|replay| replay.id() != **voter);
-        self.missing.extend(node.configuration_in_force_ref().voters().iter().filter(unrecorded));
-        if node.log_base().index > self.watch.oracles.committed() {
-            self.unrecorded = node.log_base().index;
+        let node = &step.state;
+        let unrecorded =
+            |voter: &&NodeId| self.nodes.iter().all(|recorded| recorded.id() != **voter);
+        self.missing.extend(node.configuration.voters().iter().filter(unrecorded));
+        if node.base.index > self.watch.oracles.committed() {
+            self.unrecorded = node.base.index;
         }
 
         for output in &step.outputs {
@@ -350,13 +336,13 @@ impl Cluster {
         }
 
         let at = unix.saturating_sub(self.start);
-        self.reporter.step(&mut self.watch, &mut self.replays[n].replica, at, step);
+        self.reporter.step(&mut self.watch, &mut self.nodes[n].replica, at, step);
     }
 
     /// Returns whether the recording of the latest process of `node` has no further steps.
     fn has_ended(&self, node: NodeId) -> bool {
-        let replay = self.replays.iter().find(|replay| replay.id() == node);
-        replay.is_some_and(|replay| !matches!(replay.peek(), Some((_, NextStep::Turn { .. }))))
+        let recorded = self.nodes.iter().find(|recorded| recorded.id() == node);
+        recorded.is_some_and(|recorded| !matches!(recorded.peek(), Some((_, NextStep::Turn(_)))))
     }
 
     fn uncheckable_rule(&self) -> Option<Rule> {
@@ -390,9 +376,9 @@ impl Cluster {
         };
 
         let timeout =
-            self.replays.first().map_or(0, |replay| replay.replica.node.options().election_min_ns);
+            self.nodes.first().map_or(0, |recorded| recorded.replica.state.options.election_min_ns);
         let schedule = placeholder_schedule(voters.len(), timeout, self.kills);
-        let nodes = self.replays.into_iter().map(|replay| replay.replayed).collect();
+        let nodes = self.nodes.into_iter().map(|recorded| recorded.summary).collect();
         let missing = self.missing.into_iter().collect();
         Imported { nodes, missing, schedule, outcome, without, uncheckable: Vec::new() }
     }
@@ -411,7 +397,7 @@ fn message_key(envelope: &Envelope) -> MessageKey {
 /// Returns whether `envelope` grants a vote that its sender had not yet persisted at its `restart`.
 fn is_vote_after(envelope: &Envelope, restart: &Checkpoint) -> bool {
     let is_granted = matches!(&envelope.message, Message::VoteReply(reply) if reply.granted);
-    let hard = restart.disk.hard_state();
+    let hard = &restart.hard_state;
     let has_voted =
         hard.term > envelope.term || (hard.term == envelope.term && hard.vote.is_some());
     is_granted && !has_voted

@@ -9,9 +9,10 @@ use std::{
 use bytes::Bytes;
 use raft_core::{
     NodeId,
-    driver::recording::{Beginning, Checkpoint, Part},
+    driver::recording::{Beginning, Checkpoint, Part, RecordingError},
 };
 
+use super::old;
 use crate::error::CliError;
 
 const NODES_MAX: usize = 64;
@@ -68,13 +69,22 @@ pub(super) fn find(paths: &[PathBuf]) -> Result<Vec<NodeRecording>, CliError> {
     }
 
     let mut recordings = Vec::new();
+    let mut old_parts = Vec::new();
+    let mut unconverted = None;
     for (node, files) in found {
-        let parts = usable_parts(files.into_values())?;
-        if !parts.is_empty() {
+        let (parts, old) = usable_parts(files.into_values())?;
+        if parts.is_empty() {
+            unconverted = unconverted.or_else(|| old.first().cloned());
+        } else {
             recordings.push(NodeRecording { node: NodeId(node), parts });
         }
+        old_parts.extend(old);
     }
-    Ok(recordings)
+
+    match unconverted {
+        Some(path) => Err(old::needs_conversion(&path, &old_parts)),
+        None => Ok(recordings),
+    }
 }
 
 /// Returns the contents of the directory `path`, or `path` itself if it is a file.
@@ -85,26 +95,41 @@ fn list_files(path: &Path) -> io::Result<Vec<PathBuf>> {
     fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect()
 }
 
-/// Reads the headers of one node's parts since its last gap, which a replay cannot cross.
-fn usable_parts(paths: impl Iterator<Item = PathBuf>) -> Result<Vec<PartHeader>, CliError> {
+/// Reads the headers of one node's parts since its last gap, which a run cannot cross. Also returns the
+/// paths of the parts that hold only inputs. These count as a gap, because an upgraded server adds to
+/// its old recording.
+fn usable_parts(
+    paths: impl Iterator<Item = PathBuf>,
+) -> Result<(Vec<PartHeader>, Vec<PathBuf>), CliError> {
     let mut parts = Vec::new();
+    let mut old = Vec::new();
     for path in paths {
-        let Some((checkpoint, _)) = open(&path)? else { continue };
-        if checkpoint.beginning == Beginning::Gap {
-            parts.clear();
+        match Part::open(read(&path)?) {
+            Ok(Some((checkpoint, _))) => {
+                if checkpoint.beginning == Beginning::Gap {
+                    parts.clear();
+                }
+                let blank = checkpoint.last().0 == 0 && checkpoint.hard_state.term.0 == 0;
+                parts.push(PartHeader { path, unix_ns: checkpoint.unix_ns, blank });
+            }
+            Ok(None) => {}
+            Err(RecordingError::InputsOnly) => {
+                parts.clear();
+                old.push(path);
+            }
+            Err(error) => return Err(malformed(&path, &error)),
         }
-
-        let Checkpoint { unix_ns, disk, .. } = checkpoint;
-        let blank = disk.last().index.0 == 0 && disk.hard_state().term.0 == 0;
-        parts.push(PartHeader { path, unix_ns, blank });
     }
-    Ok(parts)
+    Ok((parts, old))
 }
 
 /// Opens a part. Returns `None` if the file ends before its initial checkpoint is complete.
 pub(super) fn open(path: &Path) -> Result<Option<(Checkpoint, Part)>, CliError> {
-    let bytes = fs::read(path).map_err(|error| unreadable(path, &error))?;
-    Part::open(Bytes::from(bytes)).map_err(|error| malformed(path, &error))
+    Part::open(read(path)?).map_err(|error| malformed(path, &error))
+}
+
+fn read(path: &Path) -> Result<Bytes, CliError> {
+    fs::read(path).map(Bytes::from).map_err(|error| unreadable(path, &error))
 }
 
 fn unreadable(path: &Path, why: &dyn ToString) -> CliError {

@@ -1,19 +1,20 @@
-//! Replays and checks recordings of real servers.
+//! Reads and checks recordings of real servers.
 //!
-//! A server can record every input to its node (see [`raft_core::driver::recording`]). A node is
-//! deterministic, so replaying those inputs offline reproduces its digests. Merging the recordings
-//! of all nodes in time order gives a run like a simulated one, which the oracles can check and
-//! `explain` can describe.
+//! A server can record every input and output of its node (see [`raft_core::driver::recording`]).
+//! Merging the recordings of all nodes in time order gives a run like a simulated one, which the
+//! oracles can check and `explain` can describe.
 //!
 //! | module | purpose |
 //! | --- | --- |
 //! | `files` | finds the usable parts of each node's recording |
+//! | `old` | tells how to convert the recordings of release 0.2.0 and earlier |
 //! | `node` | reads the recording of one node |
 //! | `cluster` | merges all nodes in time order and feeds the oracles and the trace |
 
 mod cluster;
 mod files;
 mod node;
+mod old;
 
 use core::fmt;
 use std::path::PathBuf;
@@ -28,40 +29,32 @@ use crate::{
     trace::record::{SystemName, Trace},
 };
 
-/// The result of replaying one node's recording.
+/// The extent of one node's recording.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Replayed {
+pub struct Summary {
     /// The id of the node.
     pub node: NodeId,
-    /// The number of inputs replayed.
-    pub steps: u64,
-    /// The number of starts replayed.
+    /// The number of inputs that were read.
+    pub inputs: u64,
+    /// The number of outputs that were read.
+    pub outputs: u64,
+    /// The number of process starts that were read.
     pub starts: u64,
-    /// The number of recorded digests that the replay reproduced.
-    pub digests: u64,
-    /// The last digest that was reproduced.
-    pub digest: u64,
-    /// A description of the first digest mismatch, if there was one.
-    pub astray: Option<String>,
 }
 
-impl fmt::Display for Replayed {
+impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { node, steps, starts, digests, digest, astray } = self;
+        let Self { node, inputs, outputs, starts } = self;
         let plural = if *starts == 1 { "" } else { "s" };
-        write!(f, "{node}: replayed {steps} inputs and {starts} process start{plural}; ")?;
-        match astray {
-            Some(mismatch) => write!(f, "DIFFERS from the recording: {mismatch}"),
-            None => write!(f, "all {digests} recorded digests match (last: {digest:016x})"),
-        }
+        write!(f, "{node}: {inputs} inputs, {outputs} outputs and {starts} process start{plural}")
     }
 }
 
-/// The result of replaying recordings together as one cluster.
+/// The result of merging recordings into one run of a cluster.
 #[derive(Debug)]
 pub struct Imported {
     /// The result for each node, sorted by id.
-    pub nodes: Vec<Replayed>,
+    pub nodes: Vec<Summary>,
     /// The voters that have no recording. If there are any, the oracles that need all voters were
     /// disabled.
     pub missing: Vec<NodeId>,
@@ -74,11 +67,11 @@ pub struct Imported {
     pub(crate) uncheckable: Vec<Rule>,
 }
 
-/// Replays the recordings in the given files and directories as one cluster. With
+/// Merges the recordings in the given files and directories into one run. With
 /// [`OracleLevel::None`], no invariants are checked.
 ///
 /// # Errors
-/// Fails if a file cannot be read or parsed, a path contains no recording, there are more than 64
+/// Fails if a file cannot be read or parsed, a path contains no recording or an old one, there are more than 64
 /// nodes, or a log starts or ends beyond index `u32::MAX`.
 pub fn import(
     paths: &[PathBuf],
@@ -101,10 +94,10 @@ pub fn import_without_rules(
     cluster::join(paths, RuleSet::default().with(without), oracles)
 }
 
-/// Replays each node's recording and only compares the digests. Unlike [`import`], this needs no
+/// Reads each node's recording and only counts its steps. Unlike [`import`], this needs no
 /// memory for each log index.
-pub(crate) fn verify(paths: &[PathBuf]) -> Result<Vec<Replayed>, CliError> {
-    files::find(paths)?.into_iter().map(node::ReplayNode::verify).collect()
+pub(crate) fn summarize(paths: &[PathBuf]) -> Result<Vec<Summary>, CliError> {
+    files::find(paths)?.into_iter().map(node::RecordedNode::summarize).collect()
 }
 
 impl Imported {

@@ -1,22 +1,22 @@
-//! Reads the recording of one node, and compares its digests with those of the replay.
+//! Reads the recording of one node, step by step.
 
 use std::collections::VecDeque;
 
 use raft_core::{
-    Input, Instant, LogIndex, NodeId,
+    Envelope, Input, Instant, LogIndex, NodeId,
     driver::{
-        Happened, MemoryLog,
-        recording::{Beginning, Checkpoint, Part, Recorded},
+        Step,
+        recording::{Beginning, Checkpoint, Part},
     },
 };
 
 use super::{
-    Replayed,
+    Summary,
     files::{NodeRecording, malformed, open},
 };
 use crate::{
     error::CliError,
-    tape::{Disk, Replica, Step, unknown},
+    tape::{Disk, Replica, unknown},
 };
 
 /// The highest log index that the oracles support, because they keep a record for each index.
@@ -25,8 +25,8 @@ const INDEX_MAX: LogIndex = LogIndex(u32::MAX as u64);
 /// The next item in a recording.
 #[derive(Debug)]
 pub(super) enum NextStep {
-    /// At the local time `now`, the node receives `input`, if any, and is then polled `polls` times.
-    Turn { now: Instant, input: Option<Input>, polls: u64 },
+    /// The node takes this step.
+    Turn(Box<Step>),
     /// The process has ended. The checkpoint is the state of its next start.
     End(Box<Checkpoint>),
     /// The process starts from this checkpoint.
@@ -34,26 +34,26 @@ pub(super) enum NextStep {
 }
 
 #[derive(Debug)]
-pub(super) struct ReplayNode {
+pub(super) struct RecordedNode {
     pub(super) replica: Replica,
     recording: NodeRecording,
     /// The index of the recording part that is being read.
     part_index: usize,
     part: Part,
-    buffered: VecDeque<Happened>,
+    buffered: VecDeque<Step>,
     next: Option<NextStep>,
     /// The Unix time, in nanoseconds, at which the node's local clock was 0.
     epoch_unix_ns: i128,
     latest: Instant,
-    pub(super) replayed: Replayed,
+    pub(super) summary: Summary,
 }
 
-impl ReplayNode {
-    /// Opens the part at index `part_index`, and also returns the log of its checkpoint.
+impl RecordedNode {
+    /// Opens the part at index `part_index`, and also returns its checkpoint.
     fn at_checkpoint(
         recording: NodeRecording,
         part_index: usize,
-    ) -> Result<(Self, MemoryLog), CliError> {
+    ) -> Result<(Self, Checkpoint), CliError> {
         let path = &recording.parts[part_index].path;
         let Some((checkpoint, part)) = open(path)? else {
             return Err(malformed(
@@ -62,10 +62,9 @@ impl ReplayNode {
             ));
         };
 
-        let node = recording.node;
-        let replayed = Replayed { node, steps: 0, starts: 0, digests: 0, digest: 0, astray: None };
-        let replay = Self {
-            replica: Replica::new(checkpoint.node, Disk::default()),
+        let summary = Summary { node: recording.node, inputs: 0, outputs: 0, starts: 0 };
+        let node = Self {
+            replica: Replica::at(&checkpoint, Disk::default()),
             recording,
             part_index,
             part,
@@ -73,65 +72,62 @@ impl ReplayNode {
             next: None,
             epoch_unix_ns: i128::from(checkpoint.unix_ns) - i128::from(checkpoint.now.0),
             latest: checkpoint.now,
-            replayed,
+            summary,
         };
-        Ok((replay, checkpoint.disk))
+        Ok((node, checkpoint))
     }
 
-    /// Replays a whole recording and only compares its digests, which works at any log index.
-    pub(super) fn verify(recording: NodeRecording) -> Result<Replayed, CliError> {
-        let (mut replay, _) = Self::at_checkpoint(recording, 0)?;
-        replay.replayed.starts = 1;
+    /// Reads a whole recording and only counts its steps, which works at any log index.
+    pub(super) fn summarize(recording: NodeRecording) -> Result<Summary, CliError> {
+        let (mut node, _) = Self::at_checkpoint(recording, 0)?;
+        node.summary.starts = 1;
 
         loop {
-            replay.read_next()?;
-            match replay.take() {
-                Some(NextStep::Turn { now, input, polls }) => _ = replay.step(now, input, polls),
-                Some(NextStep::End(checkpoint)) => replay.await_start(checkpoint),
-                Some(NextStep::Start(checkpoint)) => {
-                    replay.replica.node = checkpoint.node;
-                    replay.replayed.starts += 1;
-                }
-                None => return Ok(replay.replayed),
+            node.read_next()?;
+            match node.take() {
+                Some(NextStep::Turn(_)) => {}
+                Some(NextStep::End(_) | NextStep::Start(_)) => node.summary.starts += 1,
+                None => return Ok(node.summary),
             }
         }
     }
 
     /// Opens the newest part that starts at or before Unix time `from`, or else the first part, and
-    /// replays the node up to that time.
+    /// follows the node up to that time.
     pub(super) fn open(recording: NodeRecording, from: u64) -> Result<Self, CliError> {
         let later = recording.parts.partition_point(|part| part.unix_ns <= from);
-        let (mut replay, log) = Self::at_checkpoint(recording, later.saturating_sub(1))?;
-        replay.check_index(log.last().index)?;
-        replay.replica.disk = Disk::of(&log, unknown(log.first().prev()));
+        let (mut node, checkpoint) = Self::at_checkpoint(recording, later.saturating_sub(1))?;
+        node.check_index(checkpoint.last())?;
+        node.replica.disk = unreported_disk(&checkpoint);
 
-        replay.advance()?;
-        while replay.peek().is_some_and(|(at, _)| at < from) {
-            match replay.take() {
-                Some(NextStep::Turn { now, input, polls }) => {
-                    let step = replay.step(now, input, polls);
-                    // The exact completion times no longer matter by the time the run starts.
-                    replay.replica.persist_unreported(&step);
-                }
+        node.advance()?;
+        while node.peek().is_some_and(|(at, _)| at < from) {
+            match node.take() {
+                // The exact completion times of writes no longer matter by the time the run starts.
+                Some(NextStep::Turn(step)) => node.replica.follow_unreported(&step),
                 Some(NextStep::Start(checkpoint)) => {
-                    let log = &checkpoint.disk;
-                    replay.replica.disk = Disk::of(log, unknown(log.first().prev()));
-                    replay.replica.node = checkpoint.node;
+                    node.restart(&checkpoint, unreported_disk(&checkpoint));
                 }
-                Some(NextStep::End(checkpoint)) => replay.await_start(checkpoint),
+                Some(NextStep::End(checkpoint)) => node.await_start(checkpoint),
                 None => {}
             }
-            replay.advance()?;
+            node.advance()?;
         }
-        Ok(replay)
+        Ok(node)
     }
 
-    /// Replays one input and its polls.
-    pub(super) fn step(&mut self, now: Instant, input: Option<Input>, polls: u64) -> Step {
-        if input.is_some() {
-            self.replayed.steps += 1;
-        }
-        self.replica.step(now, input, polls)
+    /// Continues with the process that starts from `checkpoint` and `disk`.
+    pub(super) fn restart(&mut self, checkpoint: &Checkpoint, disk: Disk) {
+        let boots = self.replica.boots;
+        self.replica = Replica::at(checkpoint, disk);
+        self.replica.boots = boots;
+    }
+
+    /// Returns the message that the node is about to receive, if any.
+    pub(super) fn next_message(&self) -> Option<&Envelope> {
+        let Some(NextStep::Turn(step)) = &self.next else { return None };
+        let Some(Input::Receive(envelope)) = &step.input else { return None };
+        Some(envelope)
     }
 
     pub(super) fn id(&self) -> NodeId {
@@ -142,7 +138,7 @@ impl ReplayNode {
     pub(super) fn peek(&self) -> Option<(u64, &NextStep)> {
         let next = self.next.as_ref()?;
         let at = match next {
-            NextStep::Turn { now, .. } => self.unix(*now),
+            NextStep::Turn(step) => self.unix(step.now),
             NextStep::End(_) => self.unix(self.latest),
             NextStep::Start(checkpoint) => checkpoint.unix_ns,
         };
@@ -153,11 +149,15 @@ impl ReplayNode {
         u64::try_from(self.epoch_unix_ns + i128::from(now.0)).unwrap_or(0)
     }
 
-    /// Consumes the next item and updates the clock. The caller must execute the item.
+    /// Consumes the next item and updates the clock and the summary. The caller must execute the item.
     pub(super) fn take(&mut self) -> Option<NextStep> {
         let next = self.next.take()?;
         match &next {
-            NextStep::Turn { now, .. } => self.latest = self.latest.max(*now),
+            NextStep::Turn(step) => {
+                self.latest = self.latest.max(step.now);
+                self.summary.inputs += u64::from(step.input.is_some());
+                self.summary.outputs += step.outputs.len() as u64;
+            }
             NextStep::End(_) => {}
             NextStep::Start(checkpoint) => {
                 self.epoch_unix_ns = i128::from(checkpoint.unix_ns) - i128::from(checkpoint.now.0);
@@ -172,19 +172,17 @@ impl ReplayNode {
         self.next = Some(NextStep::Start(checkpoint));
     }
 
-    /// Reads ahead to the next item. Call this only after executing the previous one, because
-    /// recorded digests are compared with the node's current state.
+    /// Reads ahead to the next item.
     pub(super) fn advance(&mut self) -> Result<(), CliError> {
         self.read_next()?;
 
         let index = match &self.next {
-            Some(NextStep::Turn { input: Some(Input::Bootstrap(bootstrap)), .. }) => {
-                bootstrap.position.index
-            }
-            Some(NextStep::Turn { input: Some(Input::SnapshotReceived(snapshot)), .. }) => {
-                snapshot.meta.index()
-            }
-            Some(NextStep::End(checkpoint)) => checkpoint.disk.last().index,
+            Some(NextStep::Turn(step)) => match &step.input {
+                Some(Input::Bootstrap(bootstrap)) => bootstrap.position.index,
+                Some(Input::SnapshotReceived(snapshot)) => snapshot.meta.index(),
+                _ => step.state.last.index,
+            },
+            Some(NextStep::End(checkpoint)) => checkpoint.last(),
             _ => return Ok(()),
         };
         self.check_index(index)
@@ -204,26 +202,10 @@ impl ReplayNode {
 
     fn read_next(&mut self) -> Result<(), CliError> {
         while self.next.is_none() {
-            match self.buffered.pop_front() {
-                Some(Happened::Step(now, input)) => {
-                    let polls = match self.buffered.front() {
-                        Some(Happened::Polls(count)) => *count,
-                        _ => 0,
-                    };
-                    if polls > 0 {
-                        self.buffered.pop_front();
-                    }
-                    self.next = Some(NextStep::Turn { now, input: Some(input), polls });
-                }
-                Some(Happened::Polls(polls)) => {
-                    self.next = Some(NextStep::Turn { now: self.latest, input: None, polls });
-                }
-                None => {
-                    let has_more = self.read_record()?;
-                    if !has_more {
-                        break;
-                    }
-                }
+            if let Some(step) = self.buffered.pop_front() {
+                self.next = Some(NextStep::Turn(step.into()));
+            } else if !self.read_record()? {
+                break;
             }
         }
         Ok(())
@@ -233,46 +215,23 @@ impl ReplayNode {
     /// the recording.
     fn read_record(&mut self) -> Result<bool, CliError> {
         let path = &self.recording.parts[self.part_index].path;
-        let record = self.part.next_record();
-        match record.map_err(|error| malformed(path, &error))? {
-            Some(Recorded::Happened(happened)) => self.buffered.extend(happened),
-            Some(Recorded::Digest(now, digest)) => self.compare(now, digest),
-            None => {
-                let Some(next) = self.recording.parts.get(self.part_index + 1) else {
-                    return Ok(false);
-                };
-                self.part_index += 1;
-                let Some((checkpoint, part)) = open(&next.path)? else { return Ok(true) };
-                self.part = part;
-                if checkpoint.beginning == Beginning::Started {
-                    self.next = Some(NextStep::End(checkpoint.into()));
-                } else {
-                    self.compare(checkpoint.now, checkpoint.node.recording_digest(checkpoint.now));
-                }
-            }
+        if let Some(steps) = self.part.next_steps().map_err(|error| malformed(path, &error))? {
+            self.buffered.extend(steps);
+            return Ok(true);
+        }
+
+        let Some(next) = self.recording.parts.get(self.part_index + 1) else { return Ok(false) };
+        self.part_index += 1;
+        let Some((checkpoint, part)) = open(&next.path)? else { return Ok(true) };
+        self.part = part;
+        if checkpoint.beginning == Beginning::Started {
+            self.next = Some(NextStep::End(checkpoint.into()));
         }
         Ok(true)
     }
+}
 
-    fn compare(&mut self, now: Instant, digest: u64) {
-        let actual = self.replica.node.recording_digest(now);
-        let replayed = &mut self.replayed;
-        if replayed.astray.is_some() {
-            return;
-        }
-
-        // A recorder that a user wrote may store the semantic digest instead.
-        if actual == digest || self.replica.node.semantic_digest(now) == digest {
-            replayed.digests += 1;
-            replayed.digest = digest;
-        } else {
-            replayed.astray = Some(format!(
-                "{} diverges by {} ms on its own clock, after {} inputs: the replayed digest is \
-                 {actual:016x}, but the recorded digest is {digest:016x}",
-                replayed.node,
-                now.0 / 1_000_000,
-                replayed.steps
-            ));
-        }
-    }
+/// Converts the disk of a checkpoint before the run, when the compacted entries are unknown.
+fn unreported_disk(checkpoint: &Checkpoint) -> Disk {
+    Disk::of(&checkpoint.hard_state, unknown(checkpoint.base), checkpoint.entries.iter())
 }

@@ -1,8 +1,8 @@
 //! Reports the recorded steps of nodes to the oracles and the trace.
 //!
 //! A node that runs inside a server is out of the simulator's reach, but the server can record the
-//! node's inputs. A [`Replica`] repeats them on a copy of the node, and the [`Reporter`] turns the
-//! results into the same observations that a simulated node produces.
+//! node's inputs and outputs. A [`Replica`] follows these steps, and the [`Reporter`] turns them into
+//! the same observations that a simulated node produces.
 
 mod replica;
 
@@ -10,19 +10,20 @@ use core::mem;
 use std::collections::BTreeMap;
 
 use raft_core::{
-    Configuration, EntryKind, Incarnation, LogIndex, LogPosition, NodeId, Output, PersistAck, Role,
-    driver::MemoryLog,
+    ClusterId, Configuration, EntryKind, Incarnation, Input, LogIndex, LogPosition, NodeId, Output,
+    PersistAck, Role,
+    driver::{LogChange, NodeState, PeerState, Step, recording::Checkpoint},
 };
 use raft_json::json;
 
-pub(crate) use self::replica::{Disk, Replica, Step, unknown};
-use self::replica::{EventKind, SnapshotWrite, Work, Write, id_of, unknown_at};
+pub(crate) use self::replica::{Disk, Replica, unknown};
+use self::replica::{EventKind, SnapshotWrite, Work, Write, id_of, ids_of, unknown_at};
 use crate::{
     explain::evidence::{Evidence, messages, steps},
     oracle::{Observation, Published},
     process::{
-        Changed, Claim, EntryId, MessageKind, MessageLabel, NodeView,
-        core::{entry_of, view_of},
+        Changed, Claim, EntryId, MessageKind, MessageLabel, NodeView, PeerView,
+        core::{entry_of, fill_members},
     },
     units::Ns,
     world::{
@@ -52,12 +53,11 @@ impl Reporter {
 
     /// Reports the start of `replica` from its disk, as one event.
     pub(crate) fn boot(&mut self, watch: &mut Watch, replica: &mut Replica) {
-        let node = replica.node.id();
+        let node = replica.state.id;
         watch.begin(BOOT_EVENT_CODE, "boot", node.0);
         self.record_inherited(watch, replica);
 
         replica.view = self.view(replica);
-        replica.is_traced = watch.tracing();
         self.normalize_ids(&mut replica.disk.ids);
         replica.boots += 1;
         replica.sequence = 0;
@@ -70,14 +70,13 @@ impl Reporter {
         watch.see(Observation::Booted { node, boot: replica.boots, hard: *hard, log, view });
 
         let from = LogIndex(replica.disk.last() + 1);
-        let mut entries = replica.log_from(from);
-        self.normalize_ids(&mut entries);
+        let entries = self.ids_from(from, mem::take(&mut replica.unwritten));
         if !entries.is_empty() {
             watch.see(Observation::Log { node, from, entries: &entries, leading: false });
         }
 
         // The node may already have emitted entries that are not applied yet.
-        let index = LogIndex(view.applied.0 + replica.node.queues().applying);
+        let index = LogIndex(view.applied.0 + replica.state.applying);
         if index > view.applied {
             watch.see(Observation::InstallHanded { node, index });
             watch.see(Observation::Installed { node, index, machine: None });
@@ -87,35 +86,39 @@ impl Reporter {
         watch.end();
     }
 
-    /// Reports the latest step of `replica` as one event at time `at`, unless it is a timer without
-    /// any effect.
+    /// Lets `replica` follow `step`, and reports the step as one event at time `at`, unless it is a
+    /// timer without any effect.
     pub(crate) fn step(&mut self, watch: &mut Watch, replica: &mut Replica, at: Ns, step: &Step) {
+        let cluster = replica.state.origin.cluster;
+        replica.follow(step);
+
         if self.inherited_upto == LogIndex::ZERO
-            && let Some(index) = step.bootstrapped
+            && let Some(Input::Bootstrap(bootstrap)) = &step.input
         {
             // All initial members bootstrap with the same position, so report only the first.
-            self.inherited_upto = index;
-            watch.see(Observation::Founded { ids: &unknown(index), machine: 0 });
+            self.inherited_upto = bootstrap.position.index;
+            watch.see(Observation::Founded { ids: &unknown(self.inherited_upto), machine: 0 });
         }
 
         let view = self.view(replica);
         let changed = differ(&replica.view, &view);
-        let is_idle = step.event == EventKind::TIMER
-            && step.outputs.is_empty()
-            && step.changed_from.is_none();
+        let event = EventKind::of(step.input.as_ref());
+        let is_idle = event == EventKind::TIMER && step.outputs.is_empty() && step.log.is_none();
         if is_idle && changed == Changed::default() {
             self.spare_view = view;
             return;
         }
 
         watch.now = watch.now.max(at);
-        watch.begin(step.event.code, step.event.name, replica.node.id().0);
+        watch.begin(event.code, event.name, replica.state.id.0);
         self.record_inherited(watch, replica);
-        self.report_input(watch, replica, step);
+        if let Some(input) = &step.input {
+            self.report_input(watch, replica, input, cluster);
+        }
 
         self.report_configurations(watch, &step.outputs);
         let before = mem::replace(&mut replica.view, view);
-        self.report_changes(watch, replica, &before, changed, step.changed_from);
+        self.report_changes(watch, replica, &before, changed, step.log.as_ref());
         self.spare_view = before;
         record_status(watch, replica);
 
@@ -125,33 +128,44 @@ impl Reporter {
         watch.end();
     }
 
-    fn report_input(&self, watch: &mut Watch, replica: &mut Replica, step: &Step) {
-        let node = replica.node.id();
-        watch.record_evidence(|| step.input.clone());
+    /// Reports an `input` that the node received while it belonged to `cluster`.
+    fn report_input(
+        &self,
+        watch: &mut Watch,
+        replica: &mut Replica,
+        input: &Input,
+        cluster: ClusterId,
+    ) {
+        let node = replica.state.id;
+        watch.record_evidence(|| describe(node, input));
 
-        if !step.is_foreign
-            && let Some((from, mut label)) = step.received
-        {
-            label.life = self.disk_number(from, Incarnation(label.life)).0;
-            deliver(watch, node, from, &self.normalized_label(label));
-        }
-        if let Some((from, term)) = step.snapshot_from {
-            let label = &MessageLabel::plain(MessageKind::SNAPSHOT, term);
-            watch.see(Observation::Delivered { node, from, label });
-        }
-        if let Some(ack) = step.persisted {
-            report_persisted(watch, replica, ack);
-        }
-        if let Some(upto) = step.applied {
-            report_applied(watch, replica, upto);
+        match input {
+            Input::Receive(envelope) => {
+                // The message may be from another cluster, such as a deleted group of the same name.
+                let are_known = cluster != ClusterId(0) && envelope.cluster != ClusterId(0);
+                if are_known && envelope.cluster != cluster {
+                    return;
+                }
+
+                let mut label = MessageLabel::from(&**envelope);
+                label.life = self.disk_number(envelope.from, Incarnation(label.life)).0;
+                deliver(watch, node, envelope.from, &self.normalized_label(label));
+            }
+            Input::SnapshotReceived(snapshot) => {
+                let label = &MessageLabel::plain(MessageKind::SNAPSHOT, snapshot.term);
+                watch.see(Observation::Delivered { node, from: snapshot.from, label });
+            }
+            Input::Persisted(ack) => report_persisted(watch, replica, *ack),
+            Input::Applied(upto) => report_applied(watch, replica, *upto),
+            _ => {}
         }
     }
 
     /// Records the real term of the last entry that the oracles know only as a placeholder.
-    fn record_inherited(&self, watch: &mut Watch, Replica { node, .. }: &Replica) {
+    fn record_inherited(&self, watch: &mut Watch, replica: &Replica) {
         if let Some(recorder) = watch.recorder() {
-            let is_committed = node.commit() >= self.inherited_upto;
-            let term = if is_committed { node.term_at(self.inherited_upto) } else { None };
+            let is_committed = replica.state.commit >= self.inherited_upto;
+            let term = if is_committed { replica.term_at(self.inherited_upto) } else { None };
             recorder.inherit(self.inherited_upto.0, term.map(|term| term.0));
         }
     }
@@ -181,19 +195,18 @@ impl Reporter {
         replica: &Replica,
         before: &NodeView,
         mut changed: Changed,
-        from: Option<LogIndex>,
+        log: Option<&LogChange>,
     ) {
-        let node = replica.node.id();
+        let node = replica.state.id;
         let after = &replica.view;
         let base = after.base;
         if before.base != base {
             watch.see(Observation::Based { node, base, ids: &ids_upto(watch, base.index) });
         }
 
-        if let Some(from) = from {
-            let from = from.max(base.index.next());
-            let mut entries = replica.log_from(from);
-            self.normalize_ids(&mut entries);
+        if let Some(change) = log {
+            let from = change.from.max(base.index.next());
+            let entries = self.ids_from(from, ids_of(change));
             let leading = before.role == Role::Leader
                 && after.role == Role::Leader
                 && before.term == after.term;
@@ -208,7 +221,7 @@ impl Reporter {
     }
 
     fn report_output(&self, watch: &mut Watch, replica: &mut Replica, output: &Output) {
-        let node = replica.node.id();
+        let node = replica.state.id;
         if let Some(recorder) = watch.recorder() {
             record_output(recorder, node, output);
         }
@@ -266,8 +279,18 @@ impl Reporter {
     }
 
     /// Converts the contents of a disk whose whole log is in memory.
-    pub(crate) fn disk_of(&self, watch: &Watch, log: &MemoryLog) -> Disk {
-        let mut disk = Disk::of(log, ids_upto(watch, log.first().prev()));
+    #[cfg(feature = "runtime")]
+    pub(crate) fn disk_of(&self, watch: &Watch, log: &raft_core::driver::MemoryLog) -> Disk {
+        let entries = log.runs().flat_map(|run| run.iter());
+        let mut disk = Disk::of(log.hard_state(), ids_upto(watch, log.first().prev()), entries);
+        self.normalize_ids(&mut disk.ids);
+        disk
+    }
+
+    /// Converts the contents of the disk in a `checkpoint`.
+    pub(crate) fn disk_at(&self, watch: &Watch, checkpoint: &Checkpoint) -> Disk {
+        let Checkpoint { hard_state, base, entries, .. } = checkpoint;
+        let mut disk = Disk::of(hard_state, ids_upto(watch, *base), entries.iter());
         self.normalize_ids(&mut disk.ids);
         disk
     }
@@ -279,7 +302,7 @@ impl Reporter {
         &self,
         watch: &Watch,
         node: &raft_core::Node,
-        log: &MemoryLog,
+        log: &raft_core::driver::MemoryLog,
         possible: &[Disk],
     ) -> Result<Disk, String> {
         let found = self.disk_of(watch, log);
@@ -314,7 +337,7 @@ impl Reporter {
 
     fn view(&mut self, replica: &Replica) -> NodeView {
         let mut view = mem::take(&mut self.spare_view);
-        view_of(&replica.node, &mut view);
+        view_of(&replica.state, &mut view);
         view.last = self.normalized_position(view.last);
         view.base = self.normalized_position(view.base);
         self.number_incarnations(&mut view.lives);
@@ -353,9 +376,41 @@ impl Reporter {
         if is_inherited { unknown_at(id.position.index) } else { id }
     }
 
+    /// Returns the normalized `ids` from index `from` on.
+    fn ids_from(&self, from: LogIndex, ids: impl IntoIterator<Item = EntryId>) -> Vec<EntryId> {
+        let ids = ids.into_iter().filter(|id| id.position.index >= from);
+        ids.map(|id| self.normalized_id(id)).collect()
+    }
+
     fn normalize_ids(&self, ids: &mut [EntryId]) {
         ids.iter_mut().for_each(|id| *id = self.normalized_id(*id));
     }
+}
+
+/// Fills `view` from `state`, reusing its allocations.
+fn view_of(state: &NodeState, view: &mut NodeView) {
+    view.role = state.role;
+    view.term = state.term;
+    view.vote = state.vote;
+    view.leader = state.leader;
+    view.last = state.last;
+    view.durable = state.durable;
+    view.commit = state.commit;
+    view.applied = state.applied;
+    view.halted = state.halted.is_some();
+    view.base = state.base;
+    view.configuration = state.configuration_index;
+    fill_members(&state.configuration, view);
+
+    view.peers.clear();
+    for &PeerState { peer, matched, next, inflight, inflight_bytes, .. } in &state.peers {
+        view.peers.push(PeerView { peer, matched, next, inflight, inflight_bytes });
+    }
+}
+
+fn describe(NodeId(n): NodeId, input: &Input) -> Option<Evidence> {
+    let Input::Receive(envelope) = input else { return steps::of_core_input(n, input) };
+    Some(Evidence::Received { n, peer: envelope.from.0, message: messages::of_envelope(envelope) })
 }
 
 fn deliver(watch: &mut Watch, node: NodeId, from: NodeId, label: &MessageLabel) {
@@ -377,7 +432,7 @@ fn report_persisted(watch: &mut Watch, replica: &mut Replica, ack: PersistAck) {
     while let Some(write) = replica.writes.pop_front_if(|write| write.done) {
         replica.disk.apply(&write);
         watch.see(Observation::PersistDurable {
-            node: replica.node.id(),
+            node: replica.state.id,
             sequence: write.sequence,
             hard: write.hard,
             truncate_from: write.truncate_from,
@@ -388,7 +443,7 @@ fn report_persisted(watch: &mut Watch, replica: &mut Replica, ack: PersistAck) {
 }
 
 fn report_applied(watch: &mut Watch, replica: &mut Replica, upto: LogIndex) {
-    let node = replica.node.id();
+    let node = replica.state.id;
     let is_done = |work: &Work| match work {
         Work::Entry(entry) => entry.position.index <= upto,
         Work::Install(index) => *index <= upto,
@@ -413,9 +468,9 @@ fn published(write: &Write) -> Option<Published<'_>> {
     Some(Published { index: *index, ids, keep_log: *keep_log })
 }
 
-fn record_status(watch: &mut Watch, Replica { node, view, .. }: &Replica) {
+fn record_status(watch: &mut Watch, Replica { state, view, .. }: &Replica) {
     if let Some(recorder) = watch.recorder() {
-        recorder.status(node.id(), (view, node.deadline().is_some()), Some(node));
+        recorder.status(state.id, (view, state.has_timer), Some(state));
     }
 }
 

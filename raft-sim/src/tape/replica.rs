@@ -1,18 +1,15 @@
-//! A copy of a node that repeats the node's steps, with models of its disk and state machine.
+//! What the steps of a node show of its state, its log, its disk and its state machine.
 
 use std::collections::VecDeque;
 
 use raft_core::{
-    ClusterId, Input, Instant, LogIndex, LogPosition, Node, NodeId, Output, Persist, PersistAck,
-    Term, driver::MemoryLog,
+    EntryRef, HardState, Input, LogIndex, LogPosition, Output, Persist, PersistAck, Term,
+    driver::{LogChange, NodeState, Step, recording::Checkpoint},
 };
 
-use crate::{
-    explain::evidence::{Evidence, messages, steps},
-    process::{
-        EntryId, HardRecord, MessageLabel, NodeView,
-        core::{entry_of, record_of},
-    },
+use crate::process::{
+    EntryId, HardRecord, NodeView,
+    core::{entry_of, record_of},
 };
 
 /// The kind of event that a step is reported as.
@@ -29,7 +26,7 @@ impl EventKind {
     pub(super) const TIMER: Self = Self { code: 2, name: "timer" };
 
     /// Returns the kind that the simulator's traces use for `input`.
-    const fn of(input: Option<&Input>) -> Self {
+    pub(super) const fn of(input: Option<&Input>) -> Self {
         let Some(input) = input else { return Self::TIMER };
         match input {
             Input::Receive(_) => Self { code: 1, name: "deliver" },
@@ -85,12 +82,14 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// Builds the disk contents from `log`. `ids` are the ids of the compacted entries that precede
-    /// it.
-    pub(crate) fn of(log: &MemoryLog, mut ids: Vec<EntryId>) -> Self {
-        let entries = log.runs().flat_map(|run| run.iter());
+    /// Builds the disk contents. `ids` are the ids of the compacted entries that precede `entries`.
+    pub(crate) fn of<'a>(
+        hard: &HardState,
+        mut ids: Vec<EntryId>,
+        entries: impl Iterator<Item = EntryRef<'a>>,
+    ) -> Self {
         ids.extend(entries.map(|at| id_of(at.position, at.entry)));
-        Self { hard: record_of(log.hard_state()), ids }
+        Self { hard: record_of(hard), ids }
     }
 
     pub(crate) fn last(&self) -> u64 {
@@ -116,108 +115,104 @@ impl Disk {
     }
 }
 
-/// One input of a node, and the results of the polls that followed it.
-#[derive(Debug, Default)]
-pub(crate) struct Step {
-    pub(super) event: EventKind,
-    pub(crate) received: Option<(NodeId, MessageLabel)>,
-    /// Whether the message is from another cluster, such as a deleted group of the same name.
-    pub(super) is_foreign: bool,
-    /// The sender and its term, if the input was a received snapshot.
-    pub(super) snapshot_from: Option<(NodeId, Term)>,
-    pub(super) persisted: Option<PersistAck>,
-    pub(super) applied: Option<LogIndex>,
-    /// The last index of the initial state, if the input was a bootstrap.
-    pub(super) bootstrapped: Option<LogIndex>,
-    /// The lowest log index that changed, if any.
-    pub(super) changed_from: Option<LogIndex>,
-    pub(crate) outputs: Vec<Output>,
-    /// A description of the input, if the run is traced.
-    pub(super) input: Option<Evidence>,
-}
-
+/// A node as of its latest step.
 #[derive(Debug)]
 pub(crate) struct Replica {
-    pub(crate) node: Node,
+    pub(crate) state: NodeState,
     pub(crate) disk: Disk,
     /// The number of starts that have been reported.
     pub(crate) boots: u64,
+    /// The position of the first entry of each term in the node's log.
+    terms: Vec<LogPosition>,
+    /// The entries in the node's memory that may not be on its disk when its start is reported.
+    pub(super) unwritten: Vec<EntryId>,
     pub(super) writes: VecDeque<Write>,
     pub(super) sequence: u64,
     pub(super) machine: VecDeque<Work>,
     pub(crate) view: NodeView,
-    /// Whether the steps of the node go into a trace.
-    pub(super) is_traced: bool,
 }
 
 impl Replica {
-    pub(crate) fn new(node: Node, disk: Disk) -> Self {
+    fn new(state: NodeState, disk: Disk, unwritten: &LogChange) -> Self {
         Self {
-            node,
+            state,
             disk,
             boots: 0,
+            terms: Vec::new(),
+            unwritten: ids_of(unwritten).collect(),
             writes: VecDeque::new(),
             sequence: 0,
             machine: VecDeque::new(),
             view: NodeView::default(),
-            is_traced: false,
         }
     }
 
-    /// Repeats one input and its polls.
-    pub(crate) fn step(&mut self, now: Instant, input: Option<Input>, polls: u64) -> Step {
-        let mut step = Step { event: EventKind::of(input.as_ref()), ..Step::default() };
-        if let Some(input) = &input {
-            self.note_input(input, &mut step);
-        }
+    /// Starts to follow `node`, which has just booted from `disk`.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn of(node: &raft_core::Node, disk: Disk) -> Self {
+        let unwritten = LogChange::of(node, LogIndex(disk.last() + 1));
+        let mut replica = Self::new(NodeState::of(node), disk, &unwritten);
 
-        let accepted = input.and_then(|input| self.node.step(now, input).ok());
-        step.outputs = (0..polls).filter_map(|_| self.node.poll()).collect();
-
-        let changes = accepted.into_iter().chain([self.node.take_settled()]);
-        step.changed_from = changes.map(|change| change.log_from).filter(|from| from.0 > 0).min();
-        step
+        let indexes = (node.log_base().index.next().0..=node.last().index.0).map(LogIndex);
+        let position = |index| Some(LogPosition::new(node.term_at(index)?, index));
+        replica.append(indexes.filter_map(position));
+        replica
     }
 
-    /// Copies what the oracles need to know about `input`, before the node consumes it.
-    fn note_input(&self, input: &Input, step: &mut Step) {
-        if self.is_traced {
-            step.input = self.describe(input);
-        }
+    /// Starts to follow the node of a `checkpoint`.
+    pub(crate) fn at(checkpoint: &Checkpoint, disk: Disk) -> Self {
+        let mut replica = Self::new(checkpoint.state.clone(), disk, &checkpoint.unwritten);
+        replica.append(checkpoint.entries.iter().map(|at| at.position));
+        replica.change_log(&checkpoint.unwritten);
+        replica
+    }
 
-        match input {
-            Input::Receive(envelope) => {
-                let own = self.node.origin().cluster;
-                let are_known = own != ClusterId(0) && envelope.cluster != ClusterId(0);
-                step.is_foreign = are_known && envelope.cluster != own;
-                step.received = Some((envelope.from, MessageLabel::from(&**envelope)));
-            }
-            Input::SnapshotReceived(snapshot) => {
-                step.snapshot_from = Some((snapshot.from, snapshot.term))
-            }
-            Input::Persisted(ack) => step.persisted = Some(*ack),
-            Input::Applied(upto) => step.applied = Some(*upto),
-            Input::Bootstrap(bootstrap) => step.bootstrapped = Some(bootstrap.position.index),
-            _ => {}
+    /// Returns the term of the entry at `index`, like [`raft_core::Node::term_at`].
+    pub(crate) fn term_at(&self, index: LogIndex) -> Option<Term> {
+        let NodeState { base, last, .. } = self.state;
+        if index < base.index || index > last.index {
+            return None;
+        }
+        if index == base.index {
+            return Some(base.term);
+        }
+        self.terms.iter().rfind(|first| first.index <= index).map(|first| first.term)
+    }
+
+    /// Adopts the state and the log that the node has after `step`.
+    pub(crate) fn follow(&mut self, step: &Step) {
+        self.state = step.state.clone();
+        if let Some(change) = &step.log {
+            self.change_log(change);
         }
     }
 
-    fn describe(&self, input: &Input) -> Option<Evidence> {
-        let n = self.node.id().0;
-        let Input::Receive(envelope) = input else { return steps::of_core_input(n, input) };
-        Some(Evidence::Received {
-            n,
-            peer: envelope.from.0,
-            message: messages::of_envelope(envelope),
-        })
-    }
+    /// Follows a step that the oracles do not see, and makes its writes durable immediately.
+    pub(crate) fn follow_unreported(&mut self, step: &Step) {
+        self.follow(step);
+        if let Some(change) = &step.log {
+            self.unwritten.retain(|id| id.position.index < change.from);
+            self.unwritten.extend(ids_of(change));
+        }
+        self.unwritten.retain(|id| id.position.index > step.state.durable);
 
-    /// Makes the writes of `step` durable immediately, for a step that the oracles do not see.
-    pub(crate) fn persist_unreported(&mut self, step: &Step) {
         for output in &step.outputs {
             if let Output::Persist(write) = output {
                 let write = self.write_of(write, unknown);
                 self.disk.apply(&write);
+            }
+        }
+    }
+
+    fn change_log(&mut self, change: &LogChange) {
+        self.terms.retain(|first| first.index < change.from);
+        self.append(change.entries.iter().map(|(position, _)| *position));
+    }
+
+    fn append(&mut self, positions: impl Iterator<Item = LogPosition>) {
+        for position in positions {
+            if self.terms.last().is_none_or(|first| first.term != position.term) {
+                self.terms.push(position);
             }
         }
     }
@@ -244,11 +239,6 @@ impl Replica {
         }
     }
 
-    /// Returns the ids of the node's in-memory entries from index `from` onwards.
-    pub(super) fn log_from(&self, from: LogIndex) -> Vec<EntryId> {
-        self.node.entries_from(from).map(|(position, entry)| id_of(position, entry)).collect()
-    }
-
     /// Returns the observation that the node is down, with the writes that it had reported as durable.
     #[cfg(feature = "runtime")]
     pub(crate) fn crashed(
@@ -257,7 +247,7 @@ impl Replica {
         writes_lost: u64,
     ) -> crate::oracle::Observation<'_> {
         let Disk { hard, ids: log } = &self.disk;
-        let node = self.node.id();
+        let node = self.state.id;
         crate::oracle::Observation::Crashed { node, hard: *hard, log, writes_lost, power_loss }
     }
 
@@ -277,6 +267,10 @@ impl Replica {
 
 pub(super) fn id_of(position: LogPosition, entry: &raft_core::Entry) -> EntryId {
     entry_of(position, entry).id()
+}
+
+pub(super) fn ids_of(change: &LogChange) -> impl Iterator<Item = EntryId> {
+    change.entries.iter().map(|(position, entry)| id_of(*position, entry))
 }
 
 /// Returns the placeholder id of an entry whose contents were not recorded. It is the same on all

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{HardState, NodeId};
+use raft_core::{HardState, NodeId, driver::NodeState};
 use raft_json::Value;
 
 use super::{World, observe::Watch};
@@ -86,19 +86,19 @@ impl Recorder {
         }
     }
 
-    /// Records how the state of `node` differs from the last report. `core` is the node itself, if
+    /// Records how the state of `node` differs from the last report. `core` is the node's state, if
     /// the system is `raft-core`.
     pub(crate) fn status(
         &mut self,
         node: NodeId,
         (view, has_timer): (&NodeView, bool),
-        core: Option<&raft_core::Node>,
+        core: Option<&NodeState>,
     ) {
         let mut fields = status::of_view(view, has_timer);
         if let Some(core) = core {
             status::add_core(&mut fields, core);
             if !self.reported.contains_key(&(node, Group::Options)) {
-                self.report(node, Group::Options, status::of_options(core.options()));
+                self.report(node, Group::Options, status::of_options(&core.options));
             }
         }
         self.report(node, Group::Memory, fields);
@@ -306,7 +306,7 @@ impl World<'_> {
             recorder.add(&rejection(host.id, &why.replace('-', " ")));
         }
 
-        let core = process.peek::<Core>().map(Core::node);
+        let core = process.peek::<Core>().map(|core| NodeState::of(core.node()));
         // A system with a fixed membership does not report its voters.
         let is_fixed =
             core.is_none() && host.view.voters.is_empty() && self.hosts.len() == self.voters.len();
@@ -315,7 +315,7 @@ impl World<'_> {
         recorder.status(
             host.id,
             (fixed.as_ref().unwrap_or(&host.view), process.deadline().is_some()),
-            core,
+            core.as_ref(),
         );
     }
 

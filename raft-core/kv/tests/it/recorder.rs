@@ -1,4 +1,4 @@
-//! Recordings of real servers, replayed by the simulator and checked by its oracles.
+//! Recordings of real servers, read by the simulator and checked by its oracles.
 
 use std::{
     collections::BTreeMap,
@@ -18,7 +18,7 @@ use raft_sim::{
 };
 use rustix::process::Signal;
 
-use crate::{KV, TIMEOUT, client_of};
+use crate::{KV, TIMEOUT, client_of, run_kv};
 
 /// Imports the recordings of [`record`].
 fn recorded(tamper: impl Fn(u32, &Path)) -> Imported {
@@ -66,7 +66,7 @@ fn shift_clock(recordings: &Path, node: NodeId, ms: i64) {
     for path in fs::read_dir(recordings).unwrap().map(|file| file.unwrap().path()) {
         let bytes = fs::read(&path).unwrap();
         let (mut checkpoint, _) = Part::open(bytes.clone().into()).unwrap().unwrap();
-        if checkpoint.node.id() != node {
+        if checkpoint.state.id != node {
             continue;
         }
 
@@ -94,13 +94,12 @@ fn await_recorders(recordings: &Path) {
 }
 
 #[test]
-fn a_group_that_is_killed_replays_to_the_same_digests_and_keeps_every_rule() {
+fn a_group_that_is_killed_keeps_every_rule() {
     let imported = recorded(|_, _| {});
     assert_eq!(imported.outcome.verdict, Verdict::Clean);
     for node in &imported.nodes {
         assert_eq!(node.starts, 3, "{node}");
-        assert_eq!(node.astray, None, "{node}");
-        assert!(node.digests > 0 && node.steps > 200, "{node}");
+        assert!(node.inputs > 200 && node.outputs > 200, "{node}");
     }
 
     let trace = read_trace(write_trace(&imported.trace()).as_bytes()).unwrap();
@@ -187,9 +186,50 @@ fn a_commit_is_not_blamed_for_copies_that_a_kill_has_kept_out_of_the_recordings(
     assert_eq!(verdicts, [Verdict::Clean, Verdict::Clean, Verdict::Clean]);
 }
 
-/// Each file of a recording replays without the earlier ones.
+/// Nodes 1 to 3 each take the leadership by a transfer, and node 3 takes a snapshot. Node 4 joins by
+/// that snapshot and becomes the leader.
 #[test]
-fn any_part_replays_alone() {
+fn transfers_and_snapshots_from_an_unrecorded_leader_break_no_rule() {
+    let dir = tempfile::tempdir().unwrap();
+    let recordings = |id: u64| dir.path().join(format!("recording-{id}"));
+    let mut servers = Children::new(KV.into(), dir.path(), 4).unwrap();
+    let all = servers.book.clone();
+    let (_, joiner) = servers.book.pop_last().unwrap();
+    let initial = servers.book.clone();
+    for id in initial.keys() {
+        let recording = recordings(id.0);
+        servers.start(*id, &initial, &["--record", recording.to_str().unwrap(), "--new"]).unwrap();
+    }
+
+    let client = client_of(&servers);
+    let lead = |id: u64| {
+        retry(TIMEOUT, || Ok(client.admin().transfer_to(id).wait()?)).unwrap();
+        client.write(KvCommand::put("x", id.to_string())).wait().unwrap();
+    };
+    (1..=3).for_each(lead);
+    let backup = dir.path().join("backup");
+    run_kv(&initial[&NodeId(3)], &["backup", backup.to_str().unwrap()]).assert_success();
+
+    servers.book.insert(NodeId(4), joiner);
+    let recording = recordings(4);
+    servers.start(NodeId(4), &all, &["--record", recording.to_str().unwrap(), "--join"]).unwrap();
+    for change in ["add", "promote"] {
+        run_kv(&initial[&NodeId(3)], &["member", change, "4"]).assert_success();
+    }
+    lead(4);
+    drop(servers);
+
+    for ids in [&[3][..], &[4], &[3, 4]] {
+        let paths: Vec<PathBuf> = ids.iter().copied().map(recordings).collect();
+        let imported = import(&paths, &[], OracleLevel::Safety).unwrap();
+        assert!(imported.missing.contains(&NodeId(1)), "{ids:?}: {:?}", imported.missing);
+        assert_eq!(imported.outcome.verdict, Verdict::Clean, "{ids:?}");
+    }
+}
+
+/// Each file of a recording can be read without the earlier ones.
+#[test]
+fn any_part_can_be_read_alone() {
     let dir = tempfile::tempdir().unwrap();
     let recordings = dir.path().join("recordings");
     let mut servers = Children::new(KV.into(), dir.path(), 1).unwrap();
@@ -216,11 +256,13 @@ fn any_part_replays_alone() {
     // A part that has just begun may be larger than the limit by itself.
     assert!(parts.len() > 1 && size < 24 << 20, "{} parts, {size} bytes", parts.len());
 
+    let mut inputs = 0;
     for part in &parts {
         let alone = import(slice::from_ref(part), &[], OracleLevel::None).unwrap();
-        assert_eq!(alone.nodes[0].astray, None, "{}", alone.nodes[0]);
+        assert_eq!(alone.nodes[0].starts, 1, "{}", alone.nodes[0]);
+        inputs += alone.nodes[0].inputs;
     }
     let all = import(&[recordings], &[], OracleLevel::Safety).unwrap();
     assert_eq!(all.outcome.verdict, Verdict::Clean);
-    assert_eq!(all.nodes[0].astray, None);
+    assert_eq!(all.nodes[0].inputs, inputs);
 }

@@ -2,8 +2,8 @@
 
 use raft_core::{
     LogIndex, SnapshotMeta,
-    server::UNDO_FILE,
     rsm::{DatabaseError, Format, Image, Replay},
+    server::UNDO_FILE,
 };
 
 use crate::{

@@ -9,8 +9,9 @@ use bytes::Bytes;
 use raft_core::{
     GroupId, Incarnation, Options,
     chunk::SnapshotDigest,
-    driver::{Batch, Journal}, server::{Folder, Server},
+    driver::{Batch, Journal},
     rsm::{Format, MachineHalf},
+    server::{Folder, Server},
 };
 
 use super::{

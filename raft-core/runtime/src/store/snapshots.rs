@@ -8,8 +8,9 @@ use std::io::{ErrorKind, Read};
 use bytes::Bytes;
 use raft_core::{
     LogPosition, SnapshotMeta,
-    driver::{FileWork, NoBackup, SnapshotFile}, server::NOTE_FILE,
+    driver::{FileWork, NoBackup, SnapshotFile},
     rsm::{Format, ImageError, MachineHalf, Renumbering},
+    server::NOTE_FILE,
 };
 
 use super::{

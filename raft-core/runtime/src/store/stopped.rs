@@ -6,8 +6,9 @@ use bytes::Bytes;
 use raft_core::{
     BootId, ClusterId, GroupId, HardState, Incarnation, Inspection, LogIndex, SnapshotMeta,
     chunk::SnapshotDigest,
-    driver::{Journal, SnapshotFile, StoredSnapshot}, server::{NOTE_FILE, UNDO_FILE, resume_database},
+    driver::{Journal, SnapshotFile, StoredSnapshot},
     rsm::{self, Contents, Replay, StartError},
+    server::{NOTE_FILE, UNDO_FILE, resume_database},
 };
 
 use super::{

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use raft_core::{
     ChooseError, Configuration, Entries, FetchFailure, GroupId, HardState, Incarnation, Input,
     LogIndex, LogPosition, Options, ReadEntries,
-    driver::{Batch, Journal, JournalError, DriverError, SnapshotFile}, server::{Folder, Server},
+    driver::{Batch, DriverError, Journal, JournalError, SnapshotFile},
     rsm::{self, MachineHalf, StartError},
+    server::{Folder, Server},
 };
 
 use super::{

@@ -105,7 +105,8 @@ impl Coder {
 
     /// `appended` is the payload of the step's last new entry, which a proposal does not repeat.
     fn put_input(&mut self, input: Option<&Input>, appended: Option<&Bytes>, out: &mut Vec<u8>) {
-        let unless_appended = |payload: &Bytes| (Some(payload) != appended).then(|| payload.clone());
+        let unless_appended =
+            |payload: &Bytes| (Some(payload) != appended).then(|| payload.clone());
         match input {
             None => out.push(NO_INPUT),
             Some(Input::Tick) => out.push(TICK),

@@ -159,7 +159,8 @@ fn a_stored_part_keeps_opening() {
 
 #[test]
 fn another_format_is_rejected_by_name() {
-    let open = |format: &str| read_all(encode_record(CHECKPOINT, |out| put_bytes(out, format.as_bytes())));
+    let open =
+        |format: &str| read_all(encode_record(CHECKPOINT, |out| put_bytes(out, format.as_bytes())));
     assert_eq!(open("0.1.0"), Err(RecordingError::InputsOnly));
     assert_eq!(open("3"), Err(RecordingError::Release { found: "3".into() }));
 }

@@ -199,7 +199,7 @@ impl Node {
             self.note(Note::LeaderAlive { candidate: from });
         } else if request.last < self.log.last() {
             self.election.needed = true;
-                self.shorten_election_backoff();
+            self.shorten_election_backoff();
         }
 
         if let Some(peer) = self.peer_mut(from) {

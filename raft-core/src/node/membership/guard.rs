@@ -49,11 +49,8 @@ impl Node {
         }
 
         let configuration_index = self.markers.history.newest().index;
-        let needed = if peer.caught_up {
-            configuration_index
-        } else {
-            self.commit.max(configuration_index)
-        };
+        let needed =
+            if peer.caught_up { configuration_index } else { self.commit.max(configuration_index) };
         let behind = peer.progress.matched < needed;
         peer.highest_applied() == LogIndex::ZERO && behind
     }

@@ -8,12 +8,8 @@ use core::mem::take;
 
 use super::removal::DEPARTURE_TIMEOUTS;
 use crate::{
-    base::{optional_instant::OptionalInstant},
-    message::Message,
-    node::Node,
-    peer::Peer,
-    role::state::RoleState,
-    types::Incarnation,
+    base::optional_instant::OptionalInstant, message::Message, node::Node, peer::Peer,
+    role::state::RoleState, types::Incarnation,
 };
 
 /// The interval between notices grows to the time for which the leader has used its configuration,

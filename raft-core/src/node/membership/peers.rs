@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 
 use crate::{
-    base::{optional_instant::OptionalInstant},
+    base::optional_instant::OptionalInstant,
     input::Changed,
     membership::seat::Seat,
     message::{AppendReply, AppendResult},

@@ -74,8 +74,8 @@ impl Node {
     /// deny that vote, but could not campaign itself.
     pub(crate) fn learner_limit(&self) -> Option<LogIndex> {
         let RoleState::Leader(leader) = &self.role else { return None };
-        let is_limited = self.commit < leader.opening
-            && self.peers.iter().any(|peer| peer.seat.is_learner());
+        let is_limited =
+            self.commit < leader.opening && self.peers.iter().any(|peer| peer.seat.is_learner());
         is_limited.then_some(self.commit)
     }
 

@@ -134,8 +134,8 @@ impl Node {
             return;
         }
 
-            peer.progress.detect_installed_snapshot(previous, hint.index);
-            peer.progress.cap_backoff_after_loss(hint.index, retry_at);
+        peer.progress.detect_installed_snapshot(previous, hint.index);
+        peer.progress.cap_backoff_after_loss(hint.index, retry_at);
 
         let is_current = match peer.progress.state {
             // Only a rejection of the position being probed is current.

@@ -8,7 +8,7 @@
 use alloc::boxed::Box;
 
 use crate::{
-    base::{optional_instant::OptionalInstant},
+    base::optional_instant::OptionalInstant,
     error::Rejected,
     input::Changed,
     message::{AppendEntries, InstallMeta, Message},

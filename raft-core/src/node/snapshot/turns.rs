@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use crate::{
     node::Node,
     peer::{Peer, supply::Standstill},
-    types::{Instant, NodeId},
+    types::NodeId,
 };
 
 impl Node {

@@ -12,7 +12,7 @@ use crate::{
 const BACKOFF_FACTOR: u64 = 4;
 
 /// A node's attempts to let another voter lead since its storage became full.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct GivingWay {
     pub(crate) step_downs: u32,
     pub(crate) has_offered: bool,
@@ -55,10 +55,7 @@ impl Node {
         let has_served_long = self.now.since(self.role_since) >= patience_ns;
         let has_fallback = self.peers.iter().any(|peer| self.is_ready_but_declined(peer));
 
-        self.stalls().store
-            && has_served_long
-            && has_fallback
-            && self.options.can_lead
+        self.stalls().store && has_served_long && has_fallback && self.options.can_lead
     }
 
     /// Returns whether this node has stepped down because of its storage, which is still full.

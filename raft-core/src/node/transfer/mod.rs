@@ -141,9 +141,8 @@ impl Node {
     /// refused a transfer or let one time out rank last, the most recent of them at the very end.
     fn best_target(&self) -> Option<NodeId> {
         let ready = self.peers.iter().rev().filter(|peer| self.check_target(peer).is_ok());
-        let preference = |peer: &Peer| {
-            (!peer.declined_transfer, Reverse(peer.progress.supply.failed_transfer))
-        };
+        let preference =
+            |peer: &Peer| (!peer.declined_transfer, Reverse(peer.progress.supply.failed_transfer));
         let rank = |peer: &&Peer| (preference(peer), peer.progress.matched, peer.applied);
         ready.max_by_key(rank).map(|peer| peer.id)
     }

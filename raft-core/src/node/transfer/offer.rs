@@ -165,8 +165,7 @@ impl Node {
     fn may_be_applying(&self, peer: &Peer) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
 
-        peer.applied >= leader.opening
-            || peer.highest_applied() == LogIndex::ZERO
+        peer.applied >= leader.opening || peer.highest_applied() == LogIndex::ZERO
     }
 
     /// Returns the most up-to-date member that is ready to lead and does not share this leader's

@@ -7,7 +7,7 @@ use raft_core::{
     Incarnation, Input, Instant, Node, NodeId, Options, Output, Role, SnapshotMeta, SnapshotTaken,
     StageId,
     chunk::SnapshotDigest,
-    driver::{Batch, Journal, JournalError, MemoryLog, DriverError, SnapshotFile},
+    driver::{Batch, DriverError, Journal, JournalError, MemoryLog, SnapshotFile},
     wire::RecordError,
 };
 

@@ -3,7 +3,7 @@
 use raft_core::{
     Boot, BootId, ClusterId, Configuration, Entries, Entry, EntryKind, FetchFailure, GroupId,
     HardState, Incarnation, Input, Instant, LogIndex, LogPosition, Node, NodeId, Options, Output,
-    Persist, SnapshotMeta, Term, driver::MemoryLog, driver::DriverError,
+    Persist, SnapshotMeta, Term, driver::DriverError, driver::MemoryLog,
 };
 
 fn hard(node: u64, term: u64) -> HardState {

@@ -5,8 +5,8 @@ use std::{collections::VecDeque, iter};
 use raft_core::{
     Incarnation, Instant, LogIndex, NodeId, ReadRequest,
     client::{
-        Action, Answer, BlockingClient, Failure, SessionlessClient, Never, NoAnswer, Peers, Repeat,
-        Request, SessionAction, SessionClient, SessionEnd, Tag, Wires,
+        Action, Answer, BlockingClient, Failure, Never, NoAnswer, Peers, Repeat, Request,
+        SessionAction, SessionClient, SessionEnd, SessionlessClient, Tag, Wires,
         protocol::{Book, Frame, FrameOf, Operate, Operated},
     },
     rsm::{

@@ -2,7 +2,7 @@
 
 use raft_core::{
     Incarnation, Instant, NodeId, Options, ReadRequest,
-    client::{Action, Answer, Failure, SessionlessClient, Peers, Repeat, Request, Trouble},
+    client::{Action, Answer, Failure, Peers, Repeat, Request, SessionlessClient, Trouble},
     rsm::{Plain, Response, Write},
 };
 

@@ -10,7 +10,7 @@ use raft_cluster::Random;
 use raft_core::{
     Boot, BootId, Configuration, Envelope, Input, Instant, NodeId, Options, Output, ReadTicket,
     Role, SendSnapshot, SnapshotMeta, StageId, Ticket,
-    client::{RequestHandler, Request, Tag},
+    client::{Request, RequestHandler, Tag},
     driver::MemoryLog,
     rsm::{Event, Format, NotArmed, Ran, Replica, Response, StartError, Stop, Write, WriteError},
 };

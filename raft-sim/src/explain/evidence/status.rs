@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{HardState, Lifecycle, LogPosition, NoLease, Node, Options, Role, Status};
+use raft_core::{HardState, Lifecycle, LogPosition, NoLease, Options, Role, driver::NodeState};
 
 use super::{Field, NEW_DISK_MARK, Topic, nodes, plain};
 use crate::{process::NodeView, units::time};
@@ -74,68 +74,66 @@ pub(crate) fn of_view(view: &NodeView, has_timer: bool) -> Fields {
 }
 
 /// Adds the state that only a `raft-core` node exposes.
-pub(crate) fn add_core(fields: &mut Fields, node: &Node) {
-    let status = node.status();
-    let parts = status.configuration.parts();
+pub(crate) fn add_core(fields: &mut Fields, state: &NodeState) {
+    let parts = state.configuration.parts();
     fields.put(Field::Learners, nodes(&parts.learners));
     fields.put("future learners", nodes(&parts.learners_next));
     fields.put("witnesses", nodes(&parts.witnesses));
-    fields.put_if(!status.configuration_committed, Field::Configuration, "uncommitted");
-    fields.put(Field::Membership, status.membership);
-    fields.put_if(!node.can_vote(), Field::RightToVote, "withheld");
-    fields.put_if(!node.options().can_lead, Field::Eligibility, "switched off");
-    fields.put("incarnation", short(status.incarnation.0));
-    fields.count("recovery epoch", status.epoch.number);
+    fields.put_if(state.configuration_index > state.commit, Field::Configuration, "uncommitted");
+    fields.put(Field::Membership, state.membership);
+    fields.put_if(!state.can_vote, Field::RightToVote, "withheld");
+    fields.put_if(!state.options.can_lead, Field::Eligibility, "switched off");
+    fields.put("incarnation", short(state.incarnation.0));
+    fields.count("recovery epoch", state.origin.epoch.number);
 
-    let halted = status.halted.map(|reason| reason.to_string());
-    let why = halted.or(status.disabled.map(|reason| reason.to_string()));
+    let halted = state.halted.map(|reason| reason.to_string());
+    let why = halted.or(state.disabled.map(|reason| reason.to_string()));
     let why = why.map(|why| format!(" ({why})")).unwrap_or_default();
-    let lifecycle = format!("{}{why}", status.lifecycle);
-    fields.put_if(status.lifecycle != Lifecycle::Running, Field::Lifecycle, lifecycle);
+    let lifecycle = format!("{}{why}", state.lifecycle);
+    fields.put_if(state.lifecycle != Lifecycle::Running, Field::Lifecycle, lifecycle);
 
-    fields.put_if(status.role == Role::Candidate, "votes", nodes(&status.votes));
-    fields.count(Field::SnapshotIndex, status.snapshot.map_or(0, |at| at.index.0));
-    fields.put_if(status.known_commit > status.commit, "known commit index", status.known_commit);
-    fields.count("last label", status.label.unwrap_or(0));
-    fields.put_if(status.label.is_none(), "last label", "unknown");
-    fields.count("settings version", status.settings.version);
-    fields.put("election timeout", time(status.settings.election_min_ns));
-    if let Some(stall) = status.stall {
+    fields.put_if(state.role == Role::Candidate, "votes", nodes(&state.votes));
+    fields.count(Field::SnapshotIndex, state.snapshot.0);
+    fields.put_if(state.known_commit > state.commit, "known commit index", state.known_commit);
+    fields.count("last label", state.last_label.unwrap_or(0));
+    fields.put_if(state.last_label.is_none(), "last label", "unknown");
+    fields.count("settings version", state.settings.version);
+    fields.put("election timeout", time(state.settings.election_min_ns));
+    if let Some(stall) = state.stall {
         fields.put(Field::Stall, stall);
     }
-    if let Some(failure) = status.apply_halted {
+    if let Some(failure) = state.apply_halted {
         fields.put(Field::StateMachine, format!("failed at entry {}", failure.index));
     }
 
-    let queues = status.queues;
-    fields.count(Field::PendingReads, queues.reads);
-    fields.count(Field::PendingProposals, queues.proposals);
-    fields.count(Field::WaitingProposals, queues.buffered + queues.deferred);
-    fields.count(Field::PendingOperatorRequests, queues.operations);
-    fields.count(Field::WritesInFlight, queues.persists);
-    fields.count(Field::EntriesBeingApplied, queues.applying);
+    fields.count(Field::PendingReads, state.reads);
+    fields.count(Field::PendingProposals, state.proposals);
+    fields.count(Field::WaitingProposals, state.waiting_proposals);
+    fields.count(Field::PendingOperatorRequests, state.operations);
+    fields.count(Field::WritesInFlight, state.writes);
+    fields.count(Field::EntriesBeingApplied, state.applying);
 
-    add_leadership(fields, &status);
+    add_leadership(fields, state);
 }
 
-fn add_leadership(fields: &mut Fields, status: &Status) {
-    if let Some(transfer) = status.transfer {
+fn add_leadership(fields: &mut Fields, state: &NodeState) {
+    if let Some(transfer) = state.transfer {
         let step = if transfer.told { "TimeoutNow sent" } else { "TimeoutNow not sent yet" };
         fields.put(Field::Transfer, format!("to {}, {step}", transfer.to));
     }
 
-    match status.lease {
-        Ok(_) => fields.put(Field::Lease, "valid"),
-        Err(NoLease::NotLeader | NoLease::SwitchedOff) => {}
-        Err(NoLease::Expired { .. }) => fields.put(Field::Lease, "expired"),
-        Err(why) => fields.put(Field::Lease, format!("none ({why})")),
+    match state.no_lease {
+        None => fields.put(Field::Lease, "valid"),
+        Some(NoLease::NotLeader | NoLease::SwitchedOff) => {}
+        Some(NoLease::Expired { .. }) => fields.put(Field::Lease, "expired"),
+        Some(why) => fields.put(Field::Lease, format!("none ({why})")),
     }
 
-    for peer in &status.peers {
+    for peer in &state.peers {
         let silent = if peer.silent { ", marked as silent" } else { "" };
-        let replaced = if peer.replaced_by.is_some() { NEW_DISK_MARK } else { "" };
-        let state = format!("in {} mode{silent}{replaced}", plain::words(&peer.state));
-        fields.put(Field::Replication(peer.peer.0), state);
+        let replaced = if peer.is_replaced { NEW_DISK_MARK } else { "" };
+        let mode = format!("in {} mode{silent}{replaced}", plain::words(&peer.state));
+        fields.put(Field::Replication(peer.peer.0), mode);
         fields.count(format!("applied index for {}", peer.peer), peer.applied.0);
     }
 }

@@ -3,7 +3,8 @@
 use std::rc::Rc;
 
 use raft_core::{
-    ConfigAction, ConfigChange, Configuration, Input, LogIndex, Node, NodeId, Role, TransferRequest,
+    ConfigAction, ConfigChange, Configuration, Input, LogIndex, Node, NodeId, Role,
+    TransferRequest, driver::NodeState,
 };
 use raft_runtime::{Admin, Call, Error, Limits, engine::Start, store::restore_into};
 
@@ -58,8 +59,8 @@ impl<'a, A: Application> World<'a, A> {
         self.hosts[host].process.as_ref()?.engine.node()
     }
 
-    /// Returns the node of the server `id` as of its last step.
-    pub(super) fn node_of(&self, id: NodeId) -> Option<&Node> {
+    /// Returns the state of the server `id` as of its last step.
+    pub(super) fn node_of(&self, id: NodeId) -> Option<&NodeState> {
         self.servers[host_of(id)].node()
     }
 
@@ -76,7 +77,7 @@ impl<'a, A: Application> World<'a, A> {
     pub(super) fn settled_configuration(&self) -> Option<&Configuration> {
         let leader = self.node(self.leader()?)?;
         let mut others = self.servers.iter().filter_map(Server::node);
-        let is_current = others.all(|node| node.last().term <= leader.term());
+        let is_current = others.all(|node| node.last.term <= leader.term());
         let is_committed = leader.configuration_index() <= leader.commit();
         (is_current && is_committed).then(|| leader.configuration_in_force_ref())
     }
@@ -105,7 +106,7 @@ impl<'a, A: Application> World<'a, A> {
                 && self.is_intact(configuration, **voter)
                 && self.servers[host_of(**voter)].damage.is_none()
                 && !configuration.is_witness(**voter)
-                && node.is_some_and(|node| node.configuration_in_force_ref() == configuration)
+                && node.is_some_and(|node| node.configuration == *configuration)
         };
 
         configuration.is_member(id)
@@ -379,7 +380,7 @@ impl<'a, A: Application> World<'a, A> {
     pub(super) fn wipe_removed(&mut self, host: usize) -> bool {
         let is_removed = self.settled_configuration().is_some_and(|configuration| {
             let lists_server =
-                |node: &Node| node.configuration_in_force_ref().is_member(self.servers[host].id);
+                |node: &NodeState| node.configuration.is_member(self.servers[host].id);
             let mut members = configuration.members().into_iter();
             !members.any(|id| self.node_of(id).is_none_or(lists_server))
         });

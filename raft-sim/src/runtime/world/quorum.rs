@@ -9,7 +9,7 @@ impl<A: Application> World<'_, A> {
         let plan = &self.schedule.plan;
         let voters = plan.voters as usize;
         let is_initial_voter = |server: &Server| {
-            let configuration = server.node().map(|node| node.configuration_in_force_ref());
+            let configuration = server.node().map(|node| &node.configuration);
             let is_bootstrapped =
                 configuration.is_some_and(|members| members.voters().len() == voters);
             is_bootstrapped && server.damage.is_none() && self.has_first_disk(server.id)

@@ -14,22 +14,23 @@ impl<A: Application> World<'_, A> {
     pub(super) fn report_configurations(&mut self, host: usize) {
         // One step may commit a configuration and append the next.
         let previous = self.servers[host].uncommitted.take();
-        let Some(node) = self.servers[host].node() else { return };
+        let Some(replica) = &self.servers[host].replica else { return };
+        let node = &replica.state;
         if let Some((at, configuration)) = &previous
-            && at.index <= node.commit()
-            && node.term_at(at.index) == Some(at.term)
+            && at.index <= node.commit
+            && replica.term_at(at.index) == Some(at.term)
         {
             self.report_committed(at.index, configuration);
         }
 
-        let index = node.configuration_index();
-        let active = node.configuration_in_force_ref();
-        if index <= node.commit() {
+        let index = node.configuration_index;
+        let active = &node.configuration;
+        if index <= node.commit {
             self.report_committed(index, active);
             return;
         }
 
-        let at = node.term_at(index).map(|term| LogPosition::new(term, index));
+        let at = replica.term_at(index).map(|term| LogPosition::new(term, index));
         self.servers[host].uncommitted = at.map(|at| (at, active.clone()));
     }
 
@@ -47,7 +48,7 @@ impl<A: Application> World<'_, A> {
 
     /// Checks that the leader on `host` counts on no entry that a follower does not have on disk.
     pub(super) fn check_match_indexes(&mut self, host: usize) {
-        let Some(leader) = self.servers[host].node().filter(|node| node.role() == Role::Leader)
+        let Some(leader) = self.servers[host].node().filter(|node| node.role == Role::Leader)
         else {
             return;
         };

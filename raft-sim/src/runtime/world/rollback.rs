@@ -8,9 +8,9 @@
 //! if a reminder stops the replica. It ends if the replica takes part in a quorum first, because
 //! Raft then guarantees nothing.
 
-use raft_core::{Incarnation, LogIndex, Message, Node, NodeId, Output, Role};
+use raft_core::{Incarnation, LogIndex, Message, Node, NodeId, Output, Role, driver::Step};
 
-use super::{Event, World, damage::Damage, host_of, tapes::RecordedStep};
+use super::{Event, World, damage::Damage, host_of};
 use crate::{
     oracle::{Phase, servers},
     runtime::{Application, fs::Disk},
@@ -20,33 +20,33 @@ use crate::{
 
 /// A running replica that has lost durable writes, and does not know it.
 pub(super) struct Suspect {
-    /// A copy of the running node, on which its steps are replayed without the oracles.
+    /// The running node, whose steps the oracles do not see.
     replica: Replica,
     /// A description of the lost writes, for the verdict of the run.
     loss: String,
 }
 
 impl Suspect {
-    pub(super) fn new(node: Node, loss: String) -> Self {
-        Self { replica: Replica::new(node, tape::Disk::default()), loss }
+    pub(super) fn new(node: &Node, loss: String) -> Self {
+        Self { replica: Replica::of(node, tape::Disk::default()), loss }
     }
 
-    /// Replays `steps` until the replica first takes part in a quorum: it replies to an append,
+    /// Follows `steps` until the replica first takes part in a quorum: it replies to an append,
     /// grants a vote or votes for itself.
     ///
     /// Returns the leader or candidate that may count the replica towards its quorum, or `None` if
     /// no step had such an effect.
-    pub(super) fn replay_until_counted(&mut self, steps: Vec<RecordedStep>) -> Option<NodeId> {
+    pub(super) fn follow_until_counted(&mut self, steps: &[Step]) -> Option<NodeId> {
         for step in steps {
-            let outputs = step.repeat_on(&mut self.replica).outputs;
-            if let Some(recipient) = outputs.iter().find_map(vote_or_append_reply_recipient) {
+            self.replica.follow(step);
+            if let Some(recipient) = step.outputs.iter().find_map(vote_or_append_reply_recipient) {
                 return Some(recipient);
             }
 
-            let node = &self.replica.node;
-            let has_voted_for_itself = matches!(node.role(), Role::Candidate | Role::Leader);
+            let node = &step.state;
+            let has_voted_for_itself = matches!(node.role, Role::Candidate | Role::Leader);
             if has_voted_for_itself {
-                return Some(node.id());
+                return Some(node.id);
             }
         }
         None
@@ -83,7 +83,7 @@ impl<A: Application> World<'_, A> {
         }
         let Some(incarnation) = server.incarnation else { return false };
 
-        let last = server.node().map_or(LogIndex::ZERO, |node| node.last().index);
+        let last = server.node().map_or(LogIndex::ZERO, |node| node.last.index);
         let copy = OldCopy { disk: server.disk.fork(), incarnation, last };
         self.push_after(age_ns, Event::RollBack { host, copy });
         true
@@ -122,15 +122,17 @@ impl<A: Application> World<'_, A> {
 
     /// Ends the run, because `suspect` has taken part in a quorum without its durable writes.
     ///
-    /// `counted_by` is the node that [`Suspect::replay_until_counted`] has returned, if it is still
+    /// `counted_by` is the node that [`Suspect::follow_until_counted`] has returned, if it is still
     /// running. The run fails if that node is a leader whose reminder should have stopped
     /// `suspect`, and is excused otherwise.
     pub(super) fn on_unnoticed_rollback(&mut self, suspect: &Suspect, counted_by: Option<&Node>) {
-        let node = &suspect.replica.node;
-        self.begin_event("stopped", host_of(node.id()));
+        let node = &suspect.replica.state;
+        self.begin_event("stopped", host_of(node.id));
         if let Some(counted_by) = counted_by {
-            self.record(servers::check_reminder(counted_by, node));
+            self.record(servers::check_reminder(counted_by, node, |index| {
+                suspect.replica.term_at(index)
+            }));
         }
-        self.excuse_rollback(node.id(), &suspect.loss);
+        self.excuse_rollback(node.id, &suspect.loss);
     }
 }

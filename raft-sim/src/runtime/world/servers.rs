@@ -1,7 +1,8 @@
 //! Starts, observes and crashes servers, and checks what their data directories keep.
 
 use raft_core::{
-    Configuration, Incarnation, Lifecycle, LogPosition, Node, NodeId, Output, rsm::Format,
+    Configuration, Incarnation, Lifecycle, LogPosition, NodeId, Output, driver::NodeState,
+    rsm::Format,
 };
 use raft_runtime::{
     Error, Identity, Result,
@@ -178,9 +179,9 @@ impl Server {
         }
     }
 
-    /// Returns the node as of its last step.
-    pub(super) fn node(&self) -> Option<&Node> {
-        self.replica.as_ref().map(|replica| &replica.node)
+    /// Returns the state of the node as of its last step.
+    pub(super) fn node(&self) -> Option<&NodeState> {
+        self.replica.as_ref().map(|replica| &replica.state)
     }
 
     /// Returns the contents of the disk that the node knows to be durable.
@@ -369,7 +370,7 @@ impl<A: Application> World<'_, A> {
             self.begin_event("start-failed", host);
             if self.may_be_rolled_back(host) {
                 self.note(|| format!("the directory of {id} has been rolled back: {loss}"));
-                self.servers[host].suspect = Some(Suspect::new(node, loss.clone()));
+                self.servers[host].suspect = Some(Suspect::new(&node, loss.clone()));
                 return;
             }
         }
@@ -382,7 +383,7 @@ impl<A: Application> World<'_, A> {
         let is_listed = listed.0 == 0 || listed == incarnation;
         let is_quarantined = node.lifecycle() == Lifecycle::Quarantined && is_listed;
 
-        let mut replica = Replica::new(node, disk);
+        let mut replica = Replica::of(&node, disk);
         replica.boots = self.hosts[host].boots - 1;
         if is_new {
             self.reporter.incarnations.entry(id).or_default().push(incarnation);
@@ -436,7 +437,7 @@ impl<A: Application> World<'_, A> {
         let server = &mut self.servers[host];
         let steps = server.tape.take_steps();
         if let Some(suspect) = &mut server.suspect {
-            let counted_by = suspect.replay_until_counted(steps)?;
+            let counted_by = suspect.follow_until_counted(&steps)?;
             let suspect = server.suspect.take()?;
             let counted_by = self.node(host_of(counted_by)).cloned();
             self.on_unnoticed_rollback(&suspect, counted_by.as_ref());
@@ -444,18 +445,17 @@ impl<A: Application> World<'_, A> {
         }
 
         let mut trigger = None;
-        for recorded in steps {
+        for step in &steps {
             let id = self.servers[host].id;
             if self.servers[host].certified() != id {
-                self.record(servers::check_impostor(id, recorded.input.as_ref()));
+                self.record(servers::check_impostor(id, step.input.as_ref()));
             }
 
             let replica = self.servers[host].replica.as_mut()?;
-            let cause = recorded.input.as_ref().and_then(moment_of_input);
-            let step = recorded.repeat_on(replica);
+            let cause = step.input.as_ref().and_then(moment_of_input);
             let now = self.watch.now;
-            self.reporter.step(&mut self.watch, replica, now, &step);
-            self.highest_commit = self.highest_commit.max(replica.node.commit());
+            self.reporter.step(&mut self.watch, replica, now, step);
+            self.highest_commit = self.highest_commit.max(step.state.commit);
 
             let installs =
                 step.outputs.iter().filter(|output| matches!(output, Output::InstallSnapshot(_)));
@@ -587,7 +587,7 @@ impl<A: Application> World<'_, A> {
         let server = &mut self.servers[host];
         let id = server.id;
         let restart = server.restart.take();
-        let has_failed_machine = server.node().is_some_and(|node| node.apply_halted().is_some());
+        let has_failed_machine = server.node().is_some_and(|node| node.apply_halted.is_some());
         let has_disk_failed = server.disk.take_errors() > 0;
         self.note(|| match &result {
             Ok(()) => format!("{id} has shut down"),
@@ -627,7 +627,7 @@ impl<A: Application> World<'_, A> {
     pub(super) fn check_files(&mut self, host: usize) {
         let server = &self.servers[host];
         let Some(node) = server.node() else { return };
-        let entries = node.last().index.since(node.log_base().index) + self.group_entries(host);
+        let entries = node.last.index.since(node.base.index) + self.group_entries(host);
 
         let mut names = server.file_names().unwrap_or_default();
         names.retain(|name| !name.starts_with("damaged.") && !name.starts_with(DATABASE_PREFIX));

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use raft_core::{
     Instant, LogIndex, NodeId, ReadLevel, ReadRequest,
     client::{
-        Action, Answer, CallId, Failure, SessionlessClient, Peers, Repeat, Request, SessionAction,
-        SessionClient, SessionEnd, Tag,
+        Action, Answer, CallId, Failure, Peers, Repeat, Request, SessionAction, SessionClient,
+        SessionEnd, SessionlessClient, Tag,
     },
     rsm::{Cause, Ended, Fired, Limits, Response, SessionId, Write},
 };
@@ -124,7 +124,10 @@ impl Clients {
             peers: peers.to_vec(),
             timeouts,
             seed,
-            light: SessionlessClient::new(peers_of(peers, timeouts.election_ns), timeouts.attempt_ns),
+            light: SessionlessClient::new(
+                peers_of(peers, timeouts.election_ns),
+                timeouts.attempt_ns,
+            ),
             calls: BTreeMap::new(),
             clients: Vec::new(),
             clients_created: 0,

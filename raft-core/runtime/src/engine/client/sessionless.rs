@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{
     Instant, NodeId,
-    client::{Action, Answer, CallId, SessionlessClient, Peers, Repeat, Tag},
+    client::{Action, Answer, CallId, Peers, Repeat, SessionlessClient, Tag},
     rsm::Machine,
 };
 

@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use raft_core::{Instant, LogIndex, server::MachineTask, rsm::Format};
+use raft_core::{Instant, LogIndex, rsm::Format, server::MachineTask};
 
 use super::work::Task;
 

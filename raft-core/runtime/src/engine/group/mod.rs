@@ -27,8 +27,9 @@ use raft_core::{
     Bootstrap, BootstrapError, ChangeError, ConfigChange, Envelope, Input, Instant, Node, NodeId,
     ReadEntries,
     client::protocol::Book,
-    driver::{Batch, SnapshotFile, StoredSnapshot}, server::Figure,
+    driver::{Batch, SnapshotFile, StoredSnapshot},
     rsm::{Adoption, ComparisonId, Syntax},
+    server::Figure,
 };
 
 use self::comparison::Comparer;

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use raft_core::{
     Incarnation, Options,
-    server::Server,
     rsm::{Format, MachineHalf},
+    server::Server,
 };
 
 use super::{Group, Requester};

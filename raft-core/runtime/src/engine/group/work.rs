@@ -6,8 +6,9 @@ use std::sync::Arc;
 use raft_core::{
     LogIndex, LogPosition, SnapshotMeta,
     client::protocol::{Book, Operated},
-    driver::SnapshotFile, server::{Fact, FileTask, MachineTask},
+    driver::SnapshotFile,
     rsm::{ComparisonId, DatabaseError, EventQueue, Format, HostFailure, Job, MachineHalf, Report},
+    server::{Fact, FileTask, MachineTask},
 };
 
 use super::{

@@ -4,7 +4,7 @@ use raft_core::{
     Bootstrap, Configuration, DeferredRefusal, Entries, EntryKind, FetchFailure, FetchId,
     HaltReason, HardState, Incarnation, Input as CoreInput, Instant, LogPosition, Outcome, Output,
     Priority, Proposal, ReadLevel, ReadRequest, ReceivedSnapshot, SendFailure, SnapshotId,
-    SnapshotTaken, StageId,
+    SnapshotTaken, StageId, driver::NodeState,
 };
 
 use super::{Core, letter::Letter, operate::operation_of};
@@ -233,7 +233,9 @@ impl Core {
                     ReceivedSnapshot { stage: StageId(stage), meta: *meta, from, term, origin };
                 CoreInput::SnapshotReceived(Box::new(received))
             }
-            Input::Operate(operation) => operation_of(&operation, &self.node, &self.planned)?,
+            Input::Operate(operation) => {
+                operation_of(&operation, &NodeState::of(&self.node), &self.planned)?
+            }
             Input::Found { voters, after: position } => {
                 let first = voters.into_iter().map(|node| (node, Incarnation(1)));
                 let configuration = Configuration::with_lives(first).ok()?;

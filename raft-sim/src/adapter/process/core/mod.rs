@@ -16,7 +16,7 @@ use bytes::Bytes;
 use raft_core::{
     Accepted, Boot, Configuration, FetchId, Fork, HardState, Incarnation, Input as CoreInput,
     Instant, Issued, LogIndex, Node, NodeId, Options, Origin, PeerStatus, PersistAck, Readiness,
-    RecoveryPlan, Rejected, Role, Settings, SnapshotId, inspect, wire,
+    RecoveryPlan, Rejected, Role, Settings, SnapshotId, driver::NodeState, inspect, wire,
 };
 
 pub(crate) use self::convert::{entry_of, record_of};
@@ -86,7 +86,8 @@ impl Core {
     /// Returns why the node would reject `operation`, if that is a membership change. A step
     /// reports only that it was rejected.
     pub(crate) fn objection(&self, now: Ns, operation: &Operation) -> Option<String> {
-        let CoreInput::ChangeConfig(change) = operation_of(operation, &self.node, &self.planned)?
+        let CoreInput::ChangeConfig(change) =
+            operation_of(operation, &NodeState::of(&self.node), &self.planned)?
         else {
             return None;
         };
@@ -271,7 +272,7 @@ fn apply_overrides(mut boot: Boot, overrides: &Told<'_>) -> Result<Boot, BootRef
 }
 
 /// Copies the state of `node` into `view`, except for the sizes of its queues.
-pub(crate) fn view_of(node: &Node, view: &mut NodeView) {
+fn view_of(node: &Node, view: &mut NodeView) {
     view.role = node.role();
     view.term = node.term();
     view.vote = node.vote();
@@ -283,8 +284,17 @@ pub(crate) fn view_of(node: &Node, view: &mut NodeView) {
     view.halted = node.halted().is_some();
     view.base = node.log_base();
 
-    let configuration = node.configuration_in_force_ref();
     view.configuration = node.configuration_index();
+    fill_members(node.configuration_in_force_ref(), view);
+
+    view.peers.clear();
+    for PeerStatus { peer, matched, next, inflight, inflight_bytes, .. } in node.peers() {
+        view.peers.push(PeerView { peer, matched, next, inflight, inflight_bytes });
+    }
+}
+
+/// Fills the lists of members in `view`, reusing their allocations.
+pub(crate) fn fill_members(configuration: &Configuration, view: &mut NodeView) {
     fill(&mut view.voters, configuration.voters());
     fill(&mut view.outgoing, configuration.outgoing());
     fill(&mut view.lives, &configuration.parts().incarnations);
@@ -298,11 +308,6 @@ pub(crate) fn view_of(node: &Node, view: &mut NodeView) {
     }
     if !configuration.parts().witnesses.is_empty() {
         view.members.retain(|node| !configuration.is_witness(*node));
-    }
-
-    view.peers.clear();
-    for PeerStatus { peer, matched, next, inflight, inflight_bytes, .. } in node.peers() {
-        view.peers.push(PeerView { peer, matched, next, inflight, inflight_bytes });
     }
 }
 

@@ -4,8 +4,8 @@
 //! write by hand.
 
 use raft_core::{
-    Capacity, ConfigAction, ConfigChange, ConfigExpect, DisableReason, Incarnation, Input, Node,
-    NodeId, Settings, Term, TransferRequest,
+    Capacity, ConfigAction, ConfigChange, ConfigExpect, DisableReason, Incarnation, Input, NodeId,
+    Settings, Term, TransferRequest, driver::NodeState,
 };
 
 use crate::schedule::{Expectation, Operation};
@@ -14,7 +14,7 @@ use crate::schedule::{Expectation, Operation};
 /// `planned` holds the settings from the run's plan.
 pub(crate) fn operation_of(
     operation: &Operation,
-    node: &Node,
+    node: &NodeState,
     planned: &Settings,
 ) -> Option<Input> {
     match *operation {
@@ -53,10 +53,10 @@ pub(crate) fn operation_of(
         Operation::CancelTransfer => Some(Input::CancelTransfer),
         Operation::Campaign { ahead: 0 } => Some(Input::Campaign { min_term: Term::ZERO }),
         Operation::Campaign { ahead } => {
-            Some(Input::Campaign { min_term: Term(node.term().0.saturating_add(ahead)) })
+            Some(Input::Campaign { min_term: Term(node.term.0.saturating_add(ahead)) })
         }
         Operation::Lease { on } => {
-            let mut settings = node.options().settings();
+            let mut settings = node.options.settings();
             settings.lease = on;
             change(ConfigAction::SetSettings(settings))
         }
@@ -74,7 +74,7 @@ pub(crate) fn operation_of(
         }
         Operation::TakeSnapshot => Some(Input::TakeSnapshot),
         Operation::SkipEntry => {
-            let failure = node.apply_halted()?;
+            let failure = node.apply_halted?;
             Some(Input::SkipEntry { index: failure.index, digest: failure.digest? })
         }
         Operation::Capacity { level } => Some(Input::Capacity(match level {
@@ -97,10 +97,10 @@ fn change(action: ConfigAction) -> Option<Input> {
 
 /// Returns the settings of `node` with `percent` of the `planned` timeouts. Scaling the current ones
 /// instead would compound into timeouts longer than the run.
-fn with_scaled_timeouts(node: &Node, planned: &Settings, percent: u32) -> Settings {
+fn with_scaled_timeouts(node: &NodeState, planned: &Settings, percent: u32) -> Settings {
     let scale = |ns: u64| (ns / 100).saturating_mul(u64::from(percent)).max(1);
 
-    let mut settings = node.options().settings();
+    let mut settings = node.options.settings();
     settings.election_min_ns = scale(planned.election_min_ns);
     settings.election_max_ns = scale(planned.election_max_ns);
     settings.heartbeat_ns = scale(planned.heartbeat_ns);
@@ -108,9 +108,9 @@ fn with_scaled_timeouts(node: &Node, planned: &Settings, percent: u32) -> Settin
     settings
 }
 
-fn expected(expect: Expectation, node: &Node) -> Option<ConfigExpect> {
-    let index = node.configuration_index();
-    let voters = node.configuration_in_force_ref().voters();
+fn expected(expect: Expectation, node: &NodeState) -> Option<ConfigExpect> {
+    let index = node.configuration_index;
+    let voters = node.configuration.voters();
     match expect {
         Expectation::Nothing => None,
         Expectation::Index => Some(ConfigExpect::Index(index)),

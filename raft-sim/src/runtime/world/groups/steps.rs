@@ -48,7 +48,7 @@ impl Checker {
         }
 
         let disk = self.reporter.identify_disk(&self.watch, node, log, &possible)?;
-        let mut replica = Replica::new(node.clone(), disk);
+        let mut replica = Replica::of(node, disk);
         replica.boots = boots;
         self.reporter.boot(&mut self.watch, &mut replica);
         self.replicas[host] = Some((incarnation, replica));
@@ -107,7 +107,7 @@ impl<A: Application> World<'_, A> {
         let loss =
             loss.map(|loss| format!("in group {}, {loss}", self.groups.all[group_index].name));
         let suspect = match loss {
-            Some(loss) if self.may_be_rolled_back(host) => Some(Suspect::new(node, loss)),
+            Some(loss) if self.may_be_rolled_back(host) => Some(Suspect::new(&node, loss)),
             loss => {
                 self.record(servers::check_start(node.id(), loss));
                 None
@@ -138,15 +138,14 @@ impl<A: Application> World<'_, A> {
         let steps = followed.tape.take_steps();
 
         if let Some(suspect) = &mut followed.suspect {
-            if let Some(counted_by) = suspect.replay_until_counted(steps) {
+            if let Some(counted_by) = suspect.follow_until_counted(&steps) {
                 self.on_unnoticed_group_rollback(group_index, host, counted_by);
             }
         } else {
             let Checker { watch, reporter, replicas } = self.checker(group_index, generation);
             if let Some((_, replica)) = &mut replicas[host] {
-                for step in steps {
-                    let step = step.repeat_on(replica);
-                    reporter.step(watch, replica, watch.now, &step);
+                for step in &steps {
+                    reporter.step(watch, replica, watch.now, step);
                 }
             }
             self.record_group_steps(group_index, generation, None);

@@ -39,8 +39,7 @@ impl<A: Application> World<'_, A> {
         let has_calls =
             changes_group || duties.into_iter().any(|duty| process.caller.tasks.has(duty));
         let is_joining = self.servers.get(host).is_some_and(|server| {
-            let is_blank =
-                server.node().is_some_and(|node| node.configuration_in_force_ref().is_blank());
+            let is_blank = server.node().is_some_and(|node| node.configuration.is_blank());
             server.must_join
                 || server.is_being_repaired
                 || (server.start == Start::Join && is_blank)

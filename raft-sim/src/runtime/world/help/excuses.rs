@@ -1,7 +1,7 @@
 //! The two losses of data after which no implementation could pass: a quorum of the disks, and a
 //! rollback that no leader had a chance to notice.
 
-use raft_core::{Configuration, Node, NodeId};
+use raft_core::{Configuration, NodeId, driver::NodeState};
 
 use super::super::{World, servers::Server};
 use crate::{
@@ -27,19 +27,19 @@ impl<A: Application> World<'_, A> {
     /// can elect a leader that overwrites the uncommitted ones.
     pub(in crate::runtime::world) fn is_recoverable(&self) -> bool {
         let nodes = || self.servers.iter().filter_map(Server::node);
-        let committed = || nodes().filter(|node| node.configuration_index() <= node.commit());
-        let oldest = committed().map(Node::configuration_index).max().unwrap_or_default();
+        let committed = || nodes().filter(|node| node.configuration_index <= node.commit);
+        let oldest = committed().map(|node| node.configuration_index).max().unwrap_or_default();
 
         let has_every_quorum = nodes()
-            .filter(|node| node.configuration_index() >= oldest)
-            .all(|node| self.has_quorum(node.configuration_in_force_ref(), |_| true));
-        let can_overwrite = |node: &Node| {
+            .filter(|node| node.configuration_index >= oldest)
+            .all(|node| self.has_quorum(&node.configuration, |_| true));
+        let can_overwrite = |node: &NodeState| {
             let lacks_newer = |voter| {
-                self.node_of(voter).is_some_and(|voter| voter.configuration_index() == oldest)
+                self.node_of(voter).is_some_and(|voter| voter.configuration_index == oldest)
             };
-            let configuration = node.configuration_in_force_ref();
+            let configuration = &node.configuration;
 
-            node.configuration_index() == oldest
+            node.configuration_index == oldest
                 && !configuration.is_blank()
                 && self.has_quorum(configuration, lacks_newer)
         };
@@ -62,7 +62,7 @@ impl<A: Application> World<'_, A> {
     }
 
     fn is_blank(&self, voter: NodeId) -> bool {
-        self.node_of(voter).is_none_or(|node| node.configuration_in_force_ref().is_blank())
+        self.node_of(voter).is_none_or(|node| node.configuration.is_blank())
     }
 
     /// Returns `false` if `voters` have lost a disk, and the `intact` witnesses cannot make up for that.
@@ -75,17 +75,17 @@ impl<A: Application> World<'_, A> {
         intact: &[NodeId],
     ) -> bool {
         let nodes = intact.iter().filter_map(|voter| self.node_of(*voter));
-        let (witnesses, data): (Vec<&Node>, Vec<&Node>) =
-            nodes.partition(|node| configuration.is_witness(node.id()));
+        let (witnesses, data): (Vec<&NodeState>, Vec<&NodeState>) =
+            nodes.partition(|node| configuration.is_witness(node.id));
         if witnesses.is_empty() || witnesses.len() + data.len() == voters.len() {
             return true;
         }
 
-        let needs_two = data.iter().any(|node| node.options().witness_after_data_copy);
+        let needs_two = data.iter().any(|node| node.options.witness_after_data_copy);
         let data_voters = voters.iter().filter(|voter| !configuration.is_witness(**voter)).count();
         let data_min = if needs_two { data_voters.min(2) } else { 1 };
 
-        let newest = |nodes: &[&Node]| nodes.iter().map(|node| node.last()).max();
+        let newest = |nodes: &[&NodeState]| nodes.iter().map(|node| node.last).max();
         newest(&data) >= newest(&witnesses) && data.len() >= data_min
     }
 }

@@ -235,7 +235,7 @@ impl<A: Application> World<'_, A> {
         let server = &self.servers[host];
         let votes = |configuration: &Configuration| configuration.is_voter(server.id);
         self.servers.len() == 2
-            && server.node().is_some_and(|node| votes(node.configuration_in_force_ref()))
+            && server.node().is_some_and(|node| votes(&node.configuration))
             && self
                 .settled_configuration()
                 .is_some_and(|members| !members.is_joint() && !votes(members))

@@ -106,7 +106,7 @@ impl<A: Application> World<'_, A> {
     pub(super) fn set_limit(&mut self, phase: Phase) {
         // An operator may make the election timeout up to eight times as long.
         let nodes = self.servers.iter().filter_map(Server::node);
-        let election_ns = nodes.map(|node| node.options().election_max_ns).max().unwrap_or(0);
+        let election_ns = nodes.map(|node| node.options.election_max_ns).max().unwrap_or(0);
         let round_ns = self.sizes.round_ns.saturating_add(election_ns);
         let limit_ns = round_ns.saturating_mul(PHASE_ROUNDS_MAX);
         let limit_ns = limit_ns.saturating_add(self.sizes.session_ttl_ns);

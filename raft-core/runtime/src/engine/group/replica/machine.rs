@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use raft_core::{Instant, Role, server::MachineTask, rsm::Format};
+use raft_core::{Instant, Role, rsm::Format, server::MachineTask};
 
 use super::{Replica, explain};
 use crate::{

@@ -21,8 +21,9 @@ use raft_core::{
         Never, Request, Tag,
         protocol::{Book, Frame, FrameOf},
     },
-    driver::{Batch, SnapshotFile, StoredSnapshot}, server::{Fact, Figure, Halted, Server, Todo, Who},
+    driver::{Batch, SnapshotFile, StoredSnapshot},
     rsm::{Adoption, ComparisonId, Event, Format, MachineHalf, Reader, Stop, Write},
+    server::{Fact, Figure, Halted, Server, Todo, Who},
 };
 
 use self::{space::HeldWrite, subscribers::Subscribers};

@@ -4,8 +4,8 @@ use std::ops::ControlFlow;
 
 use raft_core::{
     Input, Instant,
-    server::{Fact, MachineTask},
     rsm::{Event, Format, Job},
+    server::{Fact, MachineTask},
 };
 
 use super::Replica;

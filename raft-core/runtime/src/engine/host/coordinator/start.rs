@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use raft_core::{
     Bootstrap, ClusterId, Configuration, Instant, Options,
-    server::Server,
     rsm::{DatabaseError, Format, MachineHalf},
+    server::Server,
 };
 use rand::{Rng, RngExt};
 

@@ -172,7 +172,9 @@ impl Member {
         }
 
         self.report_steps(io.now);
-        self.replica.group.limit_cache(io.disk.cache_bytes / u64::from(io.shared.open_count.max(1)));
+        self.replica
+            .group
+            .limit_cache(io.disk.cache_bytes / u64::from(io.shared.open_count.max(1)));
         self.update_row(io)?;
         self.advance_idling(io);
         self.notify_handle(io);
