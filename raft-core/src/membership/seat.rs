@@ -58,8 +58,4 @@ impl Seat {
     pub(crate) const fn is_member(self) -> bool {
         self.0 & (Self::INCOMING | Self::OUTGOING | Self::LEARNER) != 0
     }
-
-    pub(crate) const fn bits(self) -> u8 {
-        self.0
-    }
 }

@@ -95,20 +95,6 @@ impl FollowerReads {
         }
     }
 
-    /// Passes the index of each pending read and reply to `visit`, together with one more number that
-    /// the state digest must include.
-    pub(super) fn visit_for_digest(&self, mut visit: impl FnMut(LogIndex, u64)) {
-        for read in &self.forwarded {
-            visit(read.min_index, u64::from(read.context == self.contexts));
-        }
-        for read in &self.remote {
-            visit(read.index, read.round);
-        }
-        for (to, reply) in &self.replies {
-            visit(reply.index.unwrap_or_default(), to.0);
-        }
-    }
-
     /// Drops the followers' requests and pending replies after this node has lost leadership.
     pub(crate) fn drop_remote(&mut self) {
         self.remote.clear();

@@ -308,11 +308,6 @@ impl Tickets {
         self.leaderships.iter().any(|leadership| leadership.term == term)
     }
 
-    /// Iterates over the tracked terms, oldest first.
-    pub(crate) fn leaderships(&self) -> impl Iterator<Item = &Leadership> {
-        self.leaderships.iter()
-    }
-
     /// Drops the lost leaderships that have no pending proposal left.
     pub(crate) fn drop_finished(&mut self) {
         self.leaderships.retain(|leadership| {

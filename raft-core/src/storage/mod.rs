@@ -14,7 +14,7 @@ use alloc::{boxed::Box, vec::Vec};
 use core::{borrow::Borrow, fmt};
 
 use crate::{
-    base::{lazy::Lazy, rng::mix},
+    base::lazy::Lazy,
     log::{Entry, EntryKind, TermRun},
     membership::configuration::Configuration,
     snapshot::meta::SnapshotMeta,
@@ -118,18 +118,6 @@ pub enum DisableReason {
     /// The node's state can no longer be trusted. It is quarantined, and must be removed and added
     /// again with a new incarnation.
     MustRejoin,
-}
-
-impl DisableReason {
-    /// Returns a hash of the reason, for use in state digests.
-    pub(crate) fn word(self) -> u64 {
-        match self {
-            Self::Operator(number) => mix(1, number),
-            Self::UnsupportedEntry { index, kind } => mix(mix(2, index.0), u64::from(kind)),
-            Self::SkipAfterApply { index } => mix(3, index.0),
-            Self::MustRejoin => 4,
-        }
-    }
 }
 
 impl fmt::Display for DisableReason {

@@ -70,8 +70,9 @@ fn an_old_recording_gets_the_commands_that_convert_it() {
         let ran = run(dir.path(), command, &old_recording(), &[]);
         assert_eq!(ran.code, Some(2), "{ran:?}");
 
-        let line =
-            |start| ran.err.lines().find(|line| line.trim_start().starts_with(start)).unwrap();
+        let line = |start: &str| {
+            ran.err.lines().find(|line| line.trim_start().starts_with(start)).unwrap()
+        };
         assert!(line("git archive").ends_with("raft-sim/import-0.2.0.patch"), "{ran:?}");
         assert!(line("cargo run").contains("restored/n1-00000001.part"), "{ran:?}");
     }

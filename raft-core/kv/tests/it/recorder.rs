@@ -194,7 +194,7 @@ fn transfers_and_snapshots_from_an_unrecorded_leader_break_no_rule() {
     let recordings = |id: u64| dir.path().join(format!("recording-{id}"));
     let mut servers = Children::new(KV.into(), dir.path(), 4).unwrap();
     let all = servers.book.clone();
-    let (_, joiner) = servers.book.pop_last().unwrap();
+    servers.book.remove(&NodeId(4));
     let initial = servers.book.clone();
     for id in initial.keys() {
         let recording = recordings(id.0);
@@ -210,7 +210,6 @@ fn transfers_and_snapshots_from_an_unrecorded_leader_break_no_rule() {
     let backup = dir.path().join("backup");
     run_kv(&initial[&NodeId(3)], &["backup", backup.to_str().unwrap()]).assert_success();
 
-    servers.book.insert(NodeId(4), joiner);
     let recording = recordings(4);
     servers.start(NodeId(4), &all, &["--record", recording.to_str().unwrap(), "--join"]).unwrap();
     for change in ["add", "promote"] {

@@ -63,6 +63,9 @@ fn sample() -> Server {
         Input::ProposeWith(Box::new(Proposal { payload: "y".into(), ..Proposal::default() })),
         Input::ReadWith(ReadRequest::default()),
         Input::TakeSnapshot,
+        // These end the part with records that are shorter than `TAIL_BYTES`.
+        Input::Tick,
+        Input::Tick,
         Input::Tick,
     ];
 
