@@ -11,7 +11,7 @@ const LIMIT_MEGABYTES: u64 = 256;
 /// The directory and the size limit of a recording.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Record {
-    /// Record the node's inputs in this directory, for `raft-sim replay` and `raft-sim import`
+    /// Record the node's inputs and outputs in this directory, for `raft-sim replay` and `raft-sim import`
     #[arg(long = "record", env = "KV_RECORD", value_name = "DIR")]
     dir: Option<PathBuf>,
     /// The size of the recordings to keep, in megabytes or with a unit [default: 256]

@@ -4,9 +4,7 @@
 //! than a follower's election timeout, the follower would depose it. With slow disks that happens
 //! before the leader can commit, so the members would never come to agree.
 
-use crate::{
-    membership::markers::Markers, node::Node, options::Revision, settings::Settings, types::NodeId,
-};
+use crate::{membership::markers::Markers, node::Node, settings::Settings, types::NodeId};
 
 /// The shortest and the longest election timeout.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -82,10 +80,8 @@ impl Node {
         }
     }
 
-    /// Returns the settings above the commit index. `Revision::First` ignored them, and its
-    /// recordings must replay unchanged.
+    /// Returns the settings above the commit index.
     fn pending_settings(&self) -> impl Iterator<Item = &Settings> {
-        let pending = self.markers.settings.iter().map(|(_, settings)| settings);
-        pending.filter(|_| self.options.revision > Revision::First)
+        self.markers.settings.iter().map(|(_, settings)| settings)
     }
 }
