@@ -1,6 +1,6 @@
 //! Running with entries that are corrupt in the store, until they are replaced or compacted.
 
-use raft_core::{Entries, GroupId, LogIndex};
+use raft_core::{Entries, GroupId, LogIndex, driver::Journal};
 
 use super::{CorruptEntries, Storage, Store, StoreError, dir::PIECE_BYTES};
 
@@ -72,12 +72,24 @@ impl Storage {
         }
     }
 
-    /// Replaces corrupt entries with a peer's `copy`, which must have the same terms.
+    /// Makes sure that damage to the entries which the snapshot in `state` covers spares the later ones.
+    pub(super) fn separate_covered_entries(
+        &mut self,
+        group: GroupId,
+        state: &[u8],
+    ) -> Result<(), StoreError> {
+        let first = Journal::covered_index(state).map_err(StoreError::other)?.next();
+        self.write(|store| {
+            store.as_files().map_or(Ok(()), |files| files.start_record_at(group, first))
+        })
+    }
+
+    /// Replaces corrupt entries with `copies` from peers, which must have the same terms.
     pub(crate) fn repair_entries(
         &mut self,
         group: GroupId,
-        copy: &Entries,
+        copies: &[Entries],
     ) -> Result<(), StoreError> {
-        self.write(|store| store.as_files().map_or(Ok(()), |files| files.repair(group, copy)))
+        self.write(|store| store.as_files().map_or(Ok(()), |files| files.repair(group, copies)))
     }
 }

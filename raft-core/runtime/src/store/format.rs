@@ -1,7 +1,7 @@
 //! The file `FORMAT`, which identifies a data directory, its format and its kind of store.
 
 use super::{
-    StoreError,
+    Files, OpenStore, StoreError,
     dir::{Dir, unless_busy},
     files::EntryChecksums,
 };
@@ -13,7 +13,7 @@ pub(super) const NEXT_FORMAT_FILE: &str = "FORMAT.new";
 /// The first word of every format, by which older releases recognise a directory as newer.
 const PREFIX: &str = "raft-kv";
 const VERSION: u32 = 4;
-/// The format of 0.2.0, which differs only in its lack of [`EntryChecksums`].
+/// The format without [`EntryChecksums`], which 0.2.0 and other stores than [`Files`] use.
 const PREVIOUS_VERSION: u32 = 3;
 const BYTES_MAX: u64 = 512;
 const CREATED: &str = "created";
@@ -38,7 +38,9 @@ pub(super) enum FormatFile {
 
 impl Format {
     pub(super) fn new(store: &str, id: u64, is_migrated: bool) -> Self {
-        Self { store: store.into(), id, is_migrated, entry_checksums: EntryChecksums::Present }
+        let entry_checksums =
+            if store == Files.name() { EntryChecksums::Present } else { EntryChecksums::Absent };
+        Self { store: store.into(), id, is_migrated, entry_checksums }
     }
 
     fn text(&self) -> String {

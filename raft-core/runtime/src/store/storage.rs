@@ -242,6 +242,12 @@ impl Storage {
             self.host_record = host_record;
             self.update_copy();
         }
+
+        for (group, batch) in batches {
+            if let Some(state) = batch.changes().and_then(|changes| changes.state.as_ref()) {
+                self.separate_covered_entries(*group, state)?;
+            }
+        }
         Ok(())
     }
 

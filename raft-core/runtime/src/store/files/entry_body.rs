@@ -84,7 +84,7 @@ impl<'a> EntryBody<'a> {
     }
 
     /// Returns what is intact in this corrupt body, or `None` if even its range is in doubt.
-    pub(super) fn examine(&self, expected_head: u16) -> Option<Trust> {
+    pub(super) fn examine(&self, expected_head: u16, padding: &[u8]) -> Option<Trust> {
         let (first, last) = (self.first(), self.last());
         // The encoding states the range again, unless it is the corrupt part.
         let Ok(entries) = decode_entries(Bytes::copy_from_slice(self.encoded)) else {
@@ -109,7 +109,10 @@ impl<'a> EntryBody<'a> {
                 corrupt.push(adjacent.map_or(index, |earlier| *earlier.start())..=index);
             }
         }
-        Some(Trust::Head { corrupt })
+
+        // A flawless body that does not match its header belongs to another record.
+        let is_foreign = corrupt.is_empty() && padding.iter().all(|byte| *byte == 0);
+        Some(if is_foreign { Trust::Change } else { Trust::Head { corrupt } })
     }
 }
 

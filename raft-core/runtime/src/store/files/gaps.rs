@@ -7,7 +7,11 @@ use std::fmt;
 
 use raft_core::{Entries, GroupId, LogIndex, wire::decode_entries};
 
-use super::{Log, index::Gap, record::Trust};
+use super::{
+    Log,
+    index::Gap,
+    record::{Change, Trust},
+};
 use crate::store::{StoreError, entries::EntryCollector};
 
 /// Consecutive entries of a group that cannot be read.
@@ -45,6 +49,12 @@ fn part(entries: &Entries, first: LogIndex, last: LogIndex) -> Entries {
     collector.entries
 }
 
+/// Searches `gaps`, which are sorted by group and index.
+fn gap_at(gaps: &[Gap], group: GroupId, index: LogIndex) -> Option<Gap> {
+    let gap = gaps.get(gaps.partition_point(|gap| (gap.group, gap.last) < (group, index)))?;
+    (gap.group == group && gap.first <= index).then_some(*gap)
+}
+
 impl Log {
     /// Returns the corrupt entries that have been found, in the order of their groups and indexes.
     pub(in crate::store) fn corrupt_entries(&mut self) -> Vec<CorruptEntries> {
@@ -58,11 +68,6 @@ impl Log {
         gaps.iter().map(describe).collect()
     }
 
-    fn gap_at(&mut self, group: GroupId, index: LogIndex) -> Option<Gap> {
-        let has_index = |gap: &Gap| gap.group == group && (gap.first..=gap.last).contains(&index);
-        self.index.gaps().into_iter().find(has_index)
-    }
-
     /// Returns the corrupt entries at which a read of `group` from `first` has failed, if at least their
     /// positions are intact.
     pub(in crate::store) fn read_corrupt(
@@ -73,7 +78,7 @@ impl Log {
         // The log may have been compacted beyond `first`.
         let oldest = self.index.groups.get(&group).and_then(|group| group.spans.values().next());
         let first = oldest.map_or(first, |span| first.max(span.first));
-        let Some(gap) = self.gap_at(group, first) else { return Ok(None) };
+        let Some(gap) = gap_at(&self.index.gaps(), group, first) else { return Ok(None) };
 
         let mut corrupt = None;
         self.visit(gap.location, |record, data| {
@@ -85,23 +90,61 @@ impl Log {
         Ok(corrupt)
     }
 
-    /// Replaces the corrupt entries of `group` that start with those of `copy`, which must have the terms
-    /// of the stored entries. Does nothing while the disk is full, because the caller repeats the repair.
+    /// Replaces the corrupt entries of `group` that start with those of one of the `copies`, which must have
+    /// the terms of the stored entries.
     pub(in crate::store) fn repair(
         &mut self,
         group: GroupId,
-        copy: &Entries,
+        copies: &[Entries],
     ) -> Result<(), StoreError> {
-        let Some(gap) = copy.first().and_then(|first| self.gap_at(group, first)) else {
-            return Ok(());
-        };
-
         self.begin_writing()?;
-        self.save.add_entries(group, &part(copy, gap.first, gap.last));
+        let gaps = self.index.gaps();
+        for copy in copies {
+            if let Some(gap) = copy.first().and_then(|first| gap_at(&gaps, group, first)) {
+                self.save.add_entries(group, &part(copy, gap.first, gap.last));
+            }
+        }
+        self.append_if_room().map(drop)
+    }
+
+    /// Stores the entries from `first` again if their record starts earlier, because the entries of a
+    /// record share its head.
+    pub(in crate::store) fn start_record_at(
+        &mut self,
+        group: GroupId,
+        first: LogIndex,
+    ) -> Result<(), StoreError> {
+        let Some(span) = self.index.span_to_split(group, first) else { return Ok(()) };
+
+        let mut rest = Entries::EMPTY;
+        let visited = self.visit(span.location, |record, data| {
+            let is_split =
+                matches!(record.change, Change::Entries(from, to) if from < first && first <= to);
+            if is_split && record.group == group && record.trust == Trust::Everything {
+                rest = part(&decode_entries(data).ok()?, first, span.last);
+            }
+            Some(())
+        });
+        match visited {
+            // The scrub reports the damage.
+            Err(StoreError::Corrupt { .. }) => return Ok(()),
+            visited => visited?,
+        }
+
+        self.save.add_entries(group, &rest);
+        if rest.is_empty() || self.append_if_room()? {
+            self.index.note_record_start(group, first);
+        }
+        Ok(())
+    }
+
+    /// Appends copies of stored entries. Returns `false` if the disk is full; the caller then repeats them.
+    fn append_if_room(&mut self) -> Result<bool, StoreError> {
         if self.reserve(self.save.bytes.len() as u64)?.is_err() {
             self.save.clear();
+            return Ok(false);
         }
-        self.append()
+        self.append().map(|()| true)
     }
 }
 
@@ -176,13 +219,32 @@ mod tests {
         let mut peer = with_corrupt(|index| index % 3 == 0);
         assert_eq!(corrupt_ranges(&mut *store)[..2], [(1, 2), (4, 5)]);
 
-        for (first, _) in corrupt_ranges(&mut *store) {
-            let copy = read_from(&mut *peer, LogIndex(first)).unwrap();
-            store.as_files().unwrap().repair(GROUP, &copy).unwrap();
-        }
+        let fetch = |(first, _)| read_from(&mut *peer, LogIndex(first)).unwrap();
+        let copies: Vec<_> = corrupt_ranges(&mut *store).into_iter().map(fetch).collect();
+        store.as_files().unwrap().repair(GROUP, &copies).unwrap();
 
         assert_eq!(corrupt_ranges(&mut *store), []);
         assert_eq!(read_from(&mut *store, FIRST).unwrap(), entries(60));
+    }
+
+    #[test]
+    fn entries_that_start_a_new_record_survive_damage_to_the_head_of_earlier_ones() {
+        let dir = Dir(Arc::new(MemoryFs::new()));
+        let mut store = Files.open(&Opening::new(dir.0.clone(), 7, true)).unwrap();
+        store.save(&[Update { entries: entries(4), ..Update::new(GROUP) }]).unwrap();
+        store.as_files().unwrap().start_record_at(GROUP, LogIndex(3)).unwrap();
+        store.close().unwrap();
+
+        // The label of the last entry ends two bytes before the payloads.
+        let file = dir.open("journal-1-1").unwrap();
+        let bytes = file.read(0, 512).unwrap();
+        let payloads = bytes.array_windows().position(|window| *window == [101; PAYLOAD_BYTES]);
+        file.write(payloads.unwrap() as u64 - 2, &[1]).unwrap();
+
+        let mut store = Files.open(&Opening::new(dir.0, 7, false)).unwrap();
+        assert_eq!(corrupt_ranges(&mut *store), [(1, 2)]);
+        let rest = read_from(&mut *store, LogIndex(3)).unwrap();
+        assert_eq!(rest, part(&entries(4), LogIndex(3), LogIndex(4)));
     }
 
     #[test]

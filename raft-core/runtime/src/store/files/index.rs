@@ -44,6 +44,8 @@ pub(super) struct Group {
     /// The last index of the newest record of entries. Only a span that still ends there may grow,
     /// so a span never contains two versions of one entry.
     extendable: Option<LogIndex>,
+    /// An entry that is known to be the first of its record.
+    record_start: LogIndex,
 }
 
 #[derive(Default)]
@@ -148,6 +150,16 @@ impl Index {
             };
         }
         next.is_none_or(|next| next == first)
+    }
+
+    /// Returns the span in which the entry `first` may share a record with earlier ones.
+    pub(super) fn span_to_split(&self, group: GroupId, first: LogIndex) -> Option<Span> {
+        let group = self.groups.get(&group).filter(|group| group.record_start != first)?;
+        group.spans.range(first..).next().map(|(_, span)| *span).filter(|span| span.first <= first)
+    }
+
+    pub(super) fn note_record_start(&mut self, group: GroupId, first: LogIndex) {
+        self.groups.entry(group).and_modify(|group| group.record_start = first);
     }
 
     pub(super) fn note_if_corrupt(&mut self, segment: u64, record: &Record) {

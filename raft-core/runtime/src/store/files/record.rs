@@ -136,7 +136,7 @@ impl Header {
     /// entries. Returns `None` if the record is incomplete, or so corrupt that its effect is unknown.
     pub(super) fn record<'a>(&self, bytes: &'a [u8]) -> Option<(Record, &'a [u8])> {
         let padded = bytes.get(HEADER_BYTES..usize::try_from(self.record_bytes()).ok()?)?;
-        let body = &padded[..self.body_bytes as usize];
+        let (body, padding) = padded.split_at(self.body_bytes as usize);
         let is_intact = crc32fast::hash(padded) == self.body_checksum;
         let index = LogIndex(u64_at(body, 0));
 
@@ -153,8 +153,11 @@ impl Header {
                     EntryChecksums::Present
                 };
                 let body = EntryBody::split(body, checksums)?;
-                let trust =
-                    if is_intact { Trust::Everything } else { body.examine(self.head_checksum)? };
+                let trust = if is_intact {
+                    Trust::Everything
+                } else {
+                    body.examine(self.head_checksum, padding)?
+                };
                 (Change::Entries(body.first(), body.last()), trust, body.encoded)
             }
             _ => return None,

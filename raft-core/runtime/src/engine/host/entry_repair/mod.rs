@@ -82,6 +82,8 @@ struct Search {
     corrupt: CorruptEntries,
     /// The first entry that the replica has asked for.
     wanted: Option<LogPosition>,
+    /// A peer's copy that waits for the replacement in flight.
+    copy: Option<Entries>,
     round_at: Instant,
     /// When the replica stops relying on a copy alone.
     overdue_at: Instant,
@@ -105,6 +107,7 @@ impl Search {
         Self {
             corrupt,
             wanted: None,
+            copy: None,
             round_at,
             overdue_at,
             term: Term::ZERO,
@@ -354,11 +357,8 @@ impl EntryRepair {
 
         match response {
             EntriesResponse::Copy(entries) => {
-                let entries = decode_entries(entries).unwrap_or_default();
-                let copy = matching_prefix(&entries, node, search.corrupt.last);
-                self.start(Job::Replace, services, move |storage| {
-                    storage.repair_entries(origin.group, &copy)
-                });
+                search.copy = decode_entries(entries).ok();
+                self.store_copies(node, services);
             }
             EntriesResponse::Covered => {
                 search.covering.insert(from);
@@ -382,6 +382,22 @@ impl EntryRepair {
                 }
             }
         }
+    }
+
+    /// Stores all copies that have arrived for `node` with one sync, unless a replacement is in flight.
+    fn store_copies(&mut self, node: &Node, services: &mut Services<'_>) {
+        if self.jobs.contains(&Job::Replace) {
+            return;
+        }
+
+        let group = node.origin().group;
+        let searches = self.searches.range_mut((group, LogIndex::ZERO)..=(group, node.durable()));
+        let copies: Vec<Entries> = searches
+            .filter_map(|((_, last), search)| {
+                Some(matching_prefix(&search.copy.take()?, node, *last))
+            })
+            .collect();
+        self.start(Job::Replace, services, move |storage| storage.repair_entries(group, &copies));
     }
 
     /// Runs `work` on the log and then looks up the corrupt entries, unless such a `job` is in flight.
