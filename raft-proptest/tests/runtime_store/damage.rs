@@ -349,7 +349,7 @@ fn offset_marks(disk: &Disk) -> Vec<usize> {
 }
 
 #[test]
-fn the_filler_has_offset_marks_except_after_a_clean_shutdown() {
+fn the_filler_always_has_offset_marks() {
     let disk = Disk::default();
     let mut store = create(&Files, &disk, STORE_ID);
 
@@ -362,12 +362,30 @@ fn the_filler_has_offset_marks_except_after_a_clean_shutdown() {
 
         if round % 8 == 0 {
             store.close().unwrap();
-            assert!(offset_marks(&disk).is_empty(), "0.1.2 would reject the directory");
+            assert_eq!(offset_marks(&disk), marks, "round {round}");
         }
         if round % 4 == 0 {
             store = reopen(&Files, &disk, STORE_ID).unwrap();
         }
     }
+}
+
+#[test]
+fn the_filler_that_an_earlier_release_has_left_without_marks_gets_them_at_the_first_save() {
+    const SEGMENT: &str = "journal-1-1";
+    let disk = Disk::default();
+    let mut store = create(&Files, &disk, STORE_ID);
+    store.save(&[append(GROUP, 1, 2, 10)]).unwrap();
+    store.close().unwrap();
+
+    let marks = offset_marks(&disk);
+    let key = *contents(&disk)[SEGMENT].last_chunk::<8>().unwrap();
+    marks.iter().for_each(|at| disk.write_at(SEGMENT, *at, &key).unwrap());
+    assert!(!marks.is_empty() && offset_marks(&disk).is_empty());
+
+    reopen(&Files, &disk, STORE_ID).unwrap().save(&[]).unwrap();
+    assert_eq!(offset_marks(&disk), marks);
+    assert_eq!(read_all(&Files, &disk).unwrap()[0].entries.len(), 2);
 }
 
 #[test]

@@ -13,17 +13,8 @@ use crate::store::{StoreError, dir::u64_at};
 /// The size of one write of filler. Larger writes make some kernels cache the file in large pages,
 /// which slows down each small write and sync.
 const FILL_BYTES: u64 = 16 << 10;
-/// The place of the offset mark in its sector. It is near the end, where records rarely cover it. The
-/// last word keeps the key, which 0.1.2 needs to recognize a torn record that starts there.
+/// The place of the offset mark in its sector. It is near the end, where records rarely cover it.
 const MARK_AT: u64 = SECTOR_BYTES - 2 * ALIGNMENT as u64;
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Filler {
-    /// Filler with offset marks, which a save needs until the manifest durably records it.
-    Marked,
-    /// The key alone, which 0.1.2 expects after a clean shutdown.
-    Plain,
-}
 
 /// Returns the offset of the mark in the sector that contains `offset`.
 const fn mark_offset(offset: u64) -> u64 {
@@ -31,27 +22,25 @@ const fn mark_offset(offset: u64) -> u64 {
 }
 
 impl Segment {
-    /// Writes `filler` to `range`, which is aligned.
-    pub(super) fn fill(&self, range: Range<u64>, filler: Filler) -> Result<(), StoreError> {
+    /// Writes filler to `range`, which is aligned.
+    pub(super) fn fill(&self, range: Range<u64>) -> Result<(), StoreError> {
         let mut start = range.start;
         while start < range.end {
             let end = (start + 1).next_multiple_of(FILL_BYTES).min(range.end);
-            self.file.write(start, &self.filler_bytes(start..end, filler))?;
+            self.file.write(start, &self.filler_bytes(start..end))?;
             start = end;
         }
         Ok(())
     }
 
-    fn filler_bytes(&self, range: Range<u64>, filler: Filler) -> Vec<u8> {
+    fn filler_bytes(&self, range: Range<u64>) -> Vec<u8> {
         let words = (range.end - range.start) as usize / ALIGNMENT;
         let mut bytes = self.key.to_le_bytes().repeat(words);
 
-        if filler == Filler::Marked {
-            let marks = (mark_offset(range.start)..range.end).step_by(SECTOR_BYTES as usize);
-            for offset in marks.filter(|offset| range.contains(offset)) {
-                let word = &mut bytes[(offset - range.start) as usize..][..ALIGNMENT];
-                word.copy_from_slice(&self.mark(offset).to_le_bytes());
-            }
+        let marks = (mark_offset(range.start)..range.end).step_by(SECTOR_BYTES as usize);
+        for offset in marks.filter(|offset| range.contains(offset)) {
+            let word = &mut bytes[(offset - range.start) as usize..][..ALIGNMENT];
+            word.copy_from_slice(&self.mark(offset).to_le_bytes());
         }
         bytes
     }
@@ -60,7 +49,8 @@ impl Segment {
         self.key ^ offset
     }
 
-    /// Returns whether the word at `offset` of the segment's `bytes` is filler of either kind.
+    /// Returns whether the word at `offset` of the segment's `bytes` is filler. Earlier releases have
+    /// left filler without marks.
     fn is_filler(&self, bytes: &[u8], offset: u64) -> bool {
         let word = u64_at(bytes, offset as usize);
         word == self.key || (offset == mark_offset(offset) && word == self.mark(offset))

@@ -24,7 +24,6 @@ use super::{
     manifest::{Extent, Manifest},
 };
 pub(super) use entry_body::EntryChecksums;
-use filler::Filler;
 pub(crate) use gaps::CorruptEntries;
 use index::{Index, Location, Span};
 use record::{Change, HEADER_BYTES, Record, Save, Trust};
@@ -100,7 +99,7 @@ fn create(series: &Series, segment_bytes: u64) -> Result<(), StoreError> {
     }
 
     let len = initial_len(segment_bytes);
-    series.create(1, 0, len, Filler::Plain)?;
+    series.create(1, 0, len)?;
     let extent = Extent { is_clean: true, first: 1, last: 1, end: RECORDS_START, len };
     Manifest::create(&series.dir, series.id, extent).map(drop)
 }
@@ -144,26 +143,18 @@ impl Log {
     fn begin_writing(&mut self) -> Result<(), StoreError> {
         let Some(leftovers) = self.leftovers.take() else { return Ok(()) };
 
-        // 0.1.2 rejects offset marks after a clean shutdown. The disk may record one even if the
-        // cached manifest does not.
-        let found = self.manifest.extent();
-        self.manifest.commit(Extent { is_clean: false, ..found })?;
-
         // Write the last saves again, because after a failed sync they only appear durable.
+        let found = self.manifest.extent();
         if found.end < self.end {
             let maybe_unsynced = self.newest.file.read(found.end, self.end - found.end)?;
             self.newest.file.write(found.end, &maybe_unsynced)?;
         }
-        self.refill(Filler::Marked)?;
+        // The filler may hold a torn save, or lack its offset marks.
+        self.newest.fill(self.end..self.len)?;
+        self.newest.file.sync()?;
 
         self.manifest.commit(self.extent())?;
         leftovers.iter().try_for_each(|number| self.series.dir.remove(&self.series.name(*number)))
-    }
-
-    /// Durably replaces everything after the records of the newest segment with `filler`.
-    fn refill(&self, filler: Filler) -> Result<(), StoreError> {
-        self.newest.fill(self.end..self.len, filler)?;
-        self.newest.file.sync()
     }
 
     /// Makes sure that `bytes` more fit into durable filler, followed by enough filler to show that
@@ -182,7 +173,7 @@ impl Log {
             if len <= self.len {
                 break;
             }
-            match self.newest.fill(self.len..len, Filler::Marked) {
+            match self.newest.fill(self.len..len) {
                 Ok(()) => {
                     self.newest.file.sync()?;
                     self.len = len;
@@ -343,15 +334,7 @@ impl Store for Log {
 
     fn close(&mut self) -> Result<(), StoreError> {
         self.begin_writing()?;
-
-        // A misdirected sector of plain filler could hide a save that the manifest does not record.
-        self.manifest.commit(self.extent())?;
-        match self.refill(Filler::Plain) {
-            Ok(()) => self.manifest.commit(Extent { is_clean: true, ..self.extent() }),
-            // A copy-on-write file system needs space to overwrite. All saves are durable anyway.
-            Err(error) if error.is_full() => Ok(()),
-            Err(error) => Err(error),
-        }
+        self.manifest.commit(Extent { is_clean: true, ..self.extent() })
     }
 
     fn scrub(&mut self) -> Result<(), StoreError> {

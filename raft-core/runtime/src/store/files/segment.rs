@@ -4,10 +4,7 @@ use std::fmt;
 
 use raft_core::chunk::SnapshotDigest;
 
-use super::{
-    filler::Filler,
-    record::{Header, Record},
-};
+use super::record::{Header, Record};
 use crate::store::{
     Opening, StoreError,
     dir::{Dir, File, seal, unseal},
@@ -77,13 +74,12 @@ impl Series {
         number: u64,
         previous_end: u64,
         len: u64,
-        filler: Filler,
     ) -> Result<Segment, StoreError> {
         let file = self.dir.create(&self.name(number))?;
         let segment = Segment { file, number, key: self.key(number), previous_end };
 
         segment.file.write(0, &seal(MAGIC, &[self.id, number, previous_end]))?;
-        segment.fill(RECORDS_START..len, filler)?;
+        segment.fill(RECORDS_START..len)?;
         segment.file.sync()?;
         self.dir.sync()?;
         Ok(segment)

@@ -1,9 +1,7 @@
 //! Starting, deleting and scrubbing segments.
 
 use super::{
-    Log,
-    filler::Filler,
-    initial_len,
+    Log, initial_len,
     record::{Change, HEADER_BYTES, Header, Trust},
     segment::RECORDS_START,
 };
@@ -54,7 +52,7 @@ impl Log {
     fn start_segment(&mut self) -> Result<(), StoreError> {
         let number = self.newest.number + 1;
         let len = initial_len(self.segment_bytes);
-        let Ok(next) = self.series.create(number, self.end, len, Filler::Marked) else {
+        let Ok(next) = self.series.create(number, self.end, len) else {
             // Without space or file descriptors, the current segment can still take the save. If
             // the disk is broken, that save reports it.
             return self.series.dir.remove(&self.series.name(number));
