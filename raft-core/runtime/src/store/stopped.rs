@@ -415,11 +415,8 @@ fn open_to_read(dir: &Dir, wanted: Option<&dyn OpenStore>) -> Result<Box<dyn Sto
             storage::kind_of(dir, &format.store, wanted)?.open(&opening)
         }
         Some(FormatFile::Old(name)) => {
-            storage::kind_of(dir, &name, wanted)?;
             let mut store = in_memory(dir)?;
-            if let Some(journal) = migrate::load(dir, &name, true)? {
-                migrate::copy(journal, &mut *store)?;
-            }
+            migrate::read_into(dir, storage::kind_of(dir, &name, wanted)?, &mut *store)?;
             Ok(store)
         }
         Some(FormatFile::Newer(version)) => Err(format::newer(dir, version)),

@@ -16,7 +16,6 @@ use super::{
     backup::{RESTORED_FILE, RESTORING_FILE, no_cluster},
     corrupt_entries::{explains_failure, found_at, found_in, read_corrupt},
     dir::{Dir, PIECE_BYTES},
-    files::EntryChecksums,
     format::{self, FORMAT_FILE, Format, FormatFile, NEXT_FORMAT_FILE},
     groups::is_unnamed,
     manifest::MANIFEST_FILE,
@@ -319,20 +318,6 @@ impl Storage {
         Ok(())
     }
 
-    /// Moves a file store of format 3 to format 4. Call this once no member can go back to 0.2.0.
-    pub(crate) fn upgrade_format(&mut self) -> Result<(), StoreError> {
-        let dir = self.dir.clone();
-        self.write(|store| {
-            if let Some(checksums) = store.as_files().map(|files| files.entry_checksums())
-                && *checksums == EntryChecksums::Absent
-                && Format::upgrade(&dir)?
-            {
-                *checksums = EntryChecksums::Present;
-            }
-            Ok(())
-        })
-    }
-
     /// Records a clean shutdown. Nothing can be saved or read afterwards.
     pub fn close(&mut self) -> Result<(), StoreError> {
         let closed = self.write(|store| store.close());
@@ -474,40 +459,28 @@ pub(super) fn open_store(
     wanted: Option<&dyn OpenStore>,
     options: StorageOptions,
 ) -> Result<Box<dyn Store>, StoreError> {
-    let (kind, journal) = match FormatFile::read(dir, FORMAT_FILE)? {
+    match FormatFile::read(dir, FORMAT_FILE)? {
         Some(FormatFile::Current(format)) => {
             let kind = kind_of(dir, &format.store, wanted)?;
             let store = kind.open(&opening(dir, &format, false, options))?;
             // The previous start may have ended before it had made the name `FORMAT` durable.
             dir.sync()?;
-            if format.is_migrated {
-                migrate::remove_old_files(dir)?;
-            }
-            return Ok(store);
+            migrate::clean_up(dir, &format)?;
+            Ok(store)
         }
         Some(FormatFile::Old(store)) => {
-            (kind_of(dir, &store, wanted)?, migrate::load(dir, &store, options.may_create)?)
+            migrate::convert(dir, kind_of(dir, &store, wanted)?, options)?;
+            open_store(dir, wanted, options)
         }
-        Some(FormatFile::Newer(version)) => return Err(format::newer(dir, version)),
+        Some(FormatFile::Newer(version)) => Err(format::newer(dir, version)),
         found => {
             check_empty(dir, found.is_some())?;
             if !options.may_create {
                 return Err(no_cluster(dir));
             }
-            return create_store(dir, wanted.unwrap_or(&Files), options);
+            create_store(dir, wanted.unwrap_or(&Files), options)
         }
-    };
-
-    let mut store = begin_store(dir, kind, true, options)?;
-    if let Some(journal) = journal {
-        migrate::copy(journal, &mut *store).inspect_err(|_| migrate::remove_copy(dir))?;
     }
-    store.close()?;
-    drop(store);
-    Format::commit(dir)?;
-
-    // Opening the migrated directory removes the old journal.
-    open_store(dir, wanted, options)
 }
 
 pub(super) fn create_store(
@@ -520,7 +493,7 @@ pub(super) fn create_store(
 }
 
 /// Creates an empty store, which becomes the directory's store with [`Format::commit`].
-fn begin_store(
+pub(super) fn begin_store(
     dir: &Dir,
     kind: &dyn OpenStore,
     is_migrated: bool,

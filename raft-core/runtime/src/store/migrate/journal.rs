@@ -1,11 +1,8 @@
-//! The migration of data directories of formats 1 and 2, which store a [`Journal`] as bytes.
-//!
-//! The log is copied into a new store next to the old files. Replacing `FORMAT` commits the
-//! migration, and only then are the old files removed, so a crash at any point loses nothing.
+//! Reading and removing the log of formats 1 and 2, which is a [`Journal`] as bytes.
 
 use raft_core::driver::Journal;
 
-use super::{
+use crate::store::{
     Store, StoreError, Update,
     dir::Dir,
     entries::pieces,
@@ -16,7 +13,7 @@ use super::{
 };
 
 /// The single journal file of format 1.
-pub(super) const SINGLE_FILE: &str = "journal";
+pub(in crate::store) const SINGLE_FILE: &str = "journal";
 /// The number of pieces of entries that are copied with one sync.
 const PIECES_PER_SAVE: usize = 16;
 
@@ -30,7 +27,7 @@ pub(super) fn load(
     let names = dir.list()?;
     let found = match store {
         #[cfg(feature = "redb")]
-        "Redb" => super::redb::load_old(dir)?,
+        "Redb" => crate::store::redb::load_old(dir)?,
         _ => load_files(dir, &names)?,
     };
     if let Some((name, bytes)) = found {
