@@ -1,7 +1,7 @@
 //! The operations that the command line and the HTTP API share, on a cluster of either version.
 //!
-//! A server of version 1 cannot decode the requests of version 2, so reads and writes take the form
-//! that fits the cluster's version.
+//! A cluster that has never raised its version from 1 rejects the commands of version 2, so reads and
+//! writes take the form that fits the cluster's version.
 
 use std::{
     fmt,
@@ -36,7 +36,6 @@ pub(crate) const KEY_BYTES_MAX: usize = 4 << 10;
 const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 /// The default limit on the keys in one page at version 1.
 const PAGE_KEYS_MAX: u64 = 1_000;
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const LOCAL_TIMEOUT: Duration = Duration::from_millis(500);
 const TTL_MAX: Duration = Duration::from_hours(3_650 * 24);
 /// How often an idle watch advances its position, so that changes of other keys cannot push that
@@ -65,8 +64,7 @@ impl fmt::Display for Failure {
             Self::Invalid(reason) => f.write_str(reason),
             Self::NeedsUpgrade(feature) => write!(
                 f,
-                "{feature} needs version 2, and the cluster runs version 1; upgrade all servers, \
-                 then run `kv raise-version`"
+                "{feature} needs version 2, and the cluster runs version 1; run `kv raise-version`"
             ),
             Self::Gap(gap) => gap.fmt(f),
             Self::ListExpired => f.write_str(
@@ -142,13 +140,13 @@ impl Api {
         Self { handle, is_upgraded: Arc::default() }
     }
 
-    /// Returns the size of the store, or `None` if the responding server has the code of version 1.
-    async fn probe(&self) -> Result<Option<Usage>, Failure> {
+    /// Returns the size of the store.
+    async fn probe(&self) -> Result<Usage, Failure> {
         let Added(Found::Usage(usage)) = self.handle.read(Base(usage_query())).await? else {
-            return Ok(None);
+            return Err(unexpected());
         };
         self.is_upgraded.fetch_or(usage.revision.is_some(), Relaxed);
-        Ok(Some(usage))
+        Ok(usage)
     }
 
     /// Returns whether the cluster has applied a command at version 2.
@@ -162,8 +160,7 @@ impl Api {
     /// Returns whether the cluster is at version 2. The state machine learns its version only from
     /// a command, so this writes one if there has been none.
     pub(crate) async fn try_activate(&self) -> Result<bool, Failure> {
-        let is_new_code = self.is_upgraded.load(Relaxed) || self.probe().await?.is_some();
-        if is_new_code && !self.is_upgraded.load(Relaxed) && !self.has_old_member().await? {
+        if !self.has_history().await? {
             match self.handle.write(Added(Request::Activate)).await {
                 Ok(_) => self.is_upgraded.store(true, Relaxed),
                 Err(error) if awaits_upgrade(&error) => {}
@@ -175,18 +172,6 @@ impl Api {
         Ok(self.is_upgraded.load(Relaxed))
     }
 
-    /// Returns whether a member reports the code of version 1. As the leader, it would close the
-    /// connection at a command of version 2. A read does not show that, because followers serve reads.
-    async fn has_old_member(&self) -> Result<bool, Error> {
-        let admin = self.handle.admin();
-        let members = admin.members().await?;
-        let servers = admin.status().timeout(STATUS_TIMEOUT).await?;
-        let statuses = servers.into_iter().filter(|server| members.contains(&server.id));
-        Ok(statuses
-            .filter_map(|server| server.status.ok())
-            .any(|status| status.version.is_none_or(|version| version < 2)))
-    }
-
     /// Fails unless the cluster is at version 2, which `feature` needs.
     pub(crate) async fn require(&self, feature: &'static str) -> Result<(), Failure> {
         if self.try_activate().await? { Ok(()) } else { Err(Failure::NeedsUpgrade(feature)) }
@@ -194,7 +179,7 @@ impl Api {
 
     pub(crate) async fn usage(&self) -> Result<Usage, Failure> {
         self.require("the quota").await?;
-        self.probe().await?.ok_or_else(unexpected)
+        self.probe().await
     }
 
     pub(crate) async fn change_quota(&self, request: Request) -> Result<(), Failure> {
@@ -204,7 +189,6 @@ impl Api {
 
     /// Returns the values from which the quota follows. Unlike [`Api::usage`], this writes nothing.
     pub(crate) async fn quota(&self) -> Result<Quota, Failure> {
-        self.probe().await?.ok_or(Failure::NeedsUpgrade("the quota"))?;
         match self.handle.read(Added(Lookup::Quota)).await? {
             Added(Found::Quota(quota)) => Ok(quota),
             _ => Err(unexpected()),

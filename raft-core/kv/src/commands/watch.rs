@@ -80,8 +80,7 @@ impl Run<'_> {
     fn watch_latest_value(&self, api: &Api, key: &Bytes, count: u64) -> Result<(), Trouble> {
         let _only_a_hint = writeln!(
             io::stderr(),
-            "kv: the cluster runs version 1, so this watch may skip changes; upgrade all servers, \
-             then run `kv raise-version`"
+            "kv: the cluster runs version 1, so this watch may skip changes; run `kv raise-version`"
         );
 
         let mut watch = api.handle.watch(Base(KvQuery::get(key.clone())));

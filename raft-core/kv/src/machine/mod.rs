@@ -183,7 +183,7 @@ impl Machine for Keyspace {
                 Ok(()) => self.write(at, command, &[]),
                 Err(rejection) => {
                     at.unchanged();
-                    // A client of version 1 could not decode a more precise reason.
+                    // The reply to a command of `Kv` can have only the reasons of `Kv`.
                     KvReply::Refused(match rejection {
                         Rejection::NeedsSession => KvRefusal::NeedsSession,
                         _ => KvRefusal::TooLarge,
