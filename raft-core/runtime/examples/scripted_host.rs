@@ -1,12 +1,11 @@
 //! A host of named counters that takes one command per line of its standard input, and prints one line
-//! for each. `.ci/nightly/upgrade_groups` also compiles it against an earlier release.
+//! for each. `.ci/nightly/upgrade_groups` also compiles it against earlier releases.
 //!
 //! | command | effect |
 //! |---|---|
 //! | `open NAME [MEMBER]...` | Opens a replica. |
 //! | `add NAME` | Adds 1, and prints the sum. |
 //! | `health` | Prints the host's health. |
-//! | `raise` | Raises the version of the hosts. |
 
 use std::{error::Error, io::stdin};
 
@@ -31,7 +30,6 @@ fn execute(host: &Runtime, line: &str) -> Result<String, Box<dyn Error>> {
             return Ok(counter.write(CounterCommand::Add(1)).wait()?.to_string());
         }
         ["health"] => return Ok(host.health().wait()?.to_string()),
-        ["raise"] => host.admin().raise_version().wait()?,
         _ => return Err(format!("unknown command `{line}`").into()),
     }
     Ok("ok".into())

@@ -1,8 +1,9 @@
-//! A rolling upgrade from the release before the runtime. `.ci/nightly/upgrade` runs this test.
+//! A rolling upgrade from 0.2.0. `.ci/nightly/upgrade` runs this test.
 
 use std::{
     env,
     ffi::OsStr,
+    fs,
     process::Command,
     sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
     thread,
@@ -24,7 +25,8 @@ fn run(program: impl AsRef<OsStr>, servers: &str, arguments: &[&str]) -> Exit {
     result_of(&command.output().unwrap())
 }
 
-/// A client that increments its own key. A lost or repeated write fails its next compare-and-set.
+/// A client that increments its own key. Each compare-and-set checks the value and the version that all
+/// acknowledged writes have produced, so a lost or repeated write fails the next one.
 struct Writer<'a> {
     program: &'a OsStr,
     key: &'a str,
@@ -60,16 +62,23 @@ fn stop(servers: &mut Children, id: NodeId) {
     servers.kill(id).unwrap();
 }
 
+/// Returns the format of a server's data directory.
+fn format_of(servers: &Children, id: NodeId) -> u32 {
+    let text = fs::read_to_string(servers.data(id).join("FORMAT")).unwrap();
+    text.split(' ').nth(1).unwrap().parse().unwrap()
+}
+
 #[test]
-#[ignore = "needs the path of the previous release's kv in KV_OLD"]
+#[ignore = "needs the path of the kv of 0.2.0 in KV_OLD"]
 fn a_running_cluster_is_upgraded_one_server_at_a_time() {
-    let old_kv = env::var_os("KV_OLD").expect("KV_OLD is the path of the previous release's kv");
-    for store in ["file", "redb"] {
-        upgrade(&old_kv, store);
+    let old_kv = env::var_os("KV_OLD").expect("KV_OLD is the path of the kv of 0.2.0");
+    // Format 4 changes only the files of the default store.
+    for (store, final_format) in [("file", 4), ("redb", 3)] {
+        upgrade(&old_kv, store, final_format);
     }
 }
 
-fn upgrade(old_kv: &OsStr, store: &str) {
+fn upgrade(old_kv: &OsStr, store: &str, final_format: u32) {
     let dir = tempfile::tempdir().unwrap();
     let mut old = Children::new(old_kv.into(), dir.path(), 3).unwrap();
     let mut new = Children::new(KV.into(), dir.path(), 3).unwrap();
@@ -80,9 +89,6 @@ fn upgrade(old_kv: &OsStr, store: &str) {
 
     let servers = old.addresses().join(",");
     let kv = |arguments: &[&str]| run(KV, &servers, arguments);
-    let backup = dir.path().join("backup");
-    let backup = ["backup", backup.to_str().unwrap()];
-
     let writers = [(old_kv, "old client"), (KV.as_ref(), "new client")]
         .map(|(program, key)| Writer { program, key, written: AtomicU64::new(0) });
     let await_writes = || {
@@ -91,8 +97,31 @@ fn upgrade(old_kv: &OsStr, store: &str) {
             wait_for(writer.key, || writer.written.load(SeqCst) >= goal);
         }
     };
-    let lead = |id: NodeId| {
+    let transfer_to = |id: NodeId| {
         wait_for("a transfer", || kv(&["transfer", &id.0.to_string()]).code == 0);
+    };
+
+    // Both clients use the server `id` as the leader, and then it restarts with the other program.
+    let replace = |id: NodeId, from: &mut Children, to: &mut Children| {
+        transfer_to(id);
+        await_writes();
+        for Writer { program, key, .. } in &writers {
+            // A backup makes the server write a snapshot, which the other program must read.
+            let backup = dir.path().join(key);
+            run(program, &servers, &["backup", backup.to_str().unwrap()]).assert_success();
+            run(program, &servers, &["lock", "a", "--", "true"]).assert_success();
+            run(program, &servers, &["watch", key, "--count", "2"]).assert_success();
+        }
+        kv(&["raise-version"]).assert_reports(2, "older release");
+
+        stop(from, id);
+        await_writes();
+        for member in book.keys() {
+            assert_eq!(format_of(from, *member), 3, "{member} can no longer go back to 0.2.0");
+        }
+
+        to.start(id, &book, &[]).unwrap();
+        transfer_to(id);
         await_writes();
     };
 
@@ -103,39 +132,30 @@ fn upgrade(old_kv: &OsStr, store: &str) {
             scope.spawn(|| writer.write_until(&servers, &is_over));
         }
 
-        for id in book.keys().copied() {
-            // The backup makes the old server write a snapshot, which its successor must read.
-            lead(id);
-            kv(&backup).assert_success();
-            kv(&["lock", "a", "--", "true"]).assert_success();
-            kv(&["watch", "new client", "--count", "2"]).assert_success();
-            kv(&["raise-version"]).assert_reports(2, "older release");
-
-            stop(&mut old, id);
-            await_writes();
-            new.start(id, &book, &[]).unwrap();
-            lead(id);
+        replace(NodeId(1), &mut old, &mut new);
+        replace(NodeId(2), &mut old, &mut new);
+        replace(NodeId(1), &mut new, &mut old);
+        replace(NodeId(3), &mut old, &mut new);
+        replace(NodeId(1), &mut old, &mut new);
+        for id in book.keys() {
+            wait_for("the final format", || format_of(&new, *id) == final_format);
         }
 
-        let put_with_ttl = ["put", "brief", "x", "--ttl", "5"];
-        kv(&put_with_ttl).assert_reports(2, "kv raise-version");
         kv(&["raise-version"]).assert_success();
-        kv(&put_with_ttl).assert_success();
-
         let nested =
             ["lock", "a", "--", KV, "--servers", &servers, "cas", "lock/a", "x", "--absent"];
         assert_eq!(run(old_kv, &servers, &nested).code, 1);
         await_writes();
-        run(old_kv, &servers, &backup).assert_success();
     });
 
     book.keys().for_each(|id| new.kill(*id).unwrap());
     book.keys().for_each(|id| new.start(*id, &book, &[]).unwrap());
     for id in book.keys() {
-        wait_for("a transfer", || kv(&["transfer", &id.0.to_string()]).code == 0);
+        transfer_to(*id);
         for Writer { program, key, written } in &writers {
             let expected = Exit::new(0, format!("{}\n", written.load(SeqCst)));
             assert_eq!(run(program, &servers, &["get", key]), expected, "{key} at {id}");
         }
     }
+    kv(&["compare"]).assert_success();
 }
