@@ -20,6 +20,7 @@ use raft_kv::{
     children::{Children, free_addresses},
     tls::{self, Identity},
 };
+use raft_runtime::engine::handshake;
 
 use crate::{KV, TIMEOUT, result_of, run_kv, wait_for};
 
@@ -60,12 +61,12 @@ fn clients_that_do_not_read_their_responses_take_bounded_memory() {
 
     // Together, the clients request 800 MB.
     let encode = |frame: FrameOf<Kv>| frame.encode(1 << 20).unwrap();
-    let hello = encode(Frame::Hello(Hello { cluster: "kv".into(), ..Hello::default() }));
+    let hello = handshake(Hello { cluster: "kv".into(), ..Hello::default() });
     let get = |number| {
         let read = Request::Read(ReadRequest::default(), KvQuery::get("large"));
         encode(Frame::Ask(Tag { call: CallId(number), attempt: 1 }, Box::new(read)))
     };
-    let requests = [b"raft-kv1".to_vec(), hello, (0..100).flat_map(get).collect()].concat();
+    let requests = [hello, (0..100).flat_map(get).collect()].concat();
     let _sockets = [(); 20].map(|()| {
         let mut socket = TcpStream::connect(&address).unwrap();
         socket.write_all(&requests).unwrap();

@@ -61,8 +61,8 @@ impl ClientConfig {
         self
     }
 
-    /// Sets the maximum size of a request to servers of older releases, which do not state theirs.
-    /// With any other server, that server's limit applies. The default is 1 MiB.
+    /// Sets the maximum size of a request until a server has stated its own limit.
+    /// The default is 16 MiB.
     pub const fn frame_bytes_max(mut self, bytes: u32) -> Self {
         self.settings.frame_bytes_max = bytes;
         self

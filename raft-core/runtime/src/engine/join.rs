@@ -1,7 +1,7 @@
 //! Joining a running cluster.
 //!
 //! The steps are those of every [`Claim`]. A new server requests them as a client, because it knows only
-//! an address, and because leaders of all releases understand that.
+//! an address.
 
 use std::{
     pin::Pin,

@@ -30,6 +30,14 @@ use raft_core::{Instant, Node, NodeId, rsm::Format};
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
+use self::{
+    catalogue::CatalogueStart,
+    client::Client,
+    host::Host,
+    join::Join,
+    loopback::Loopback,
+    network::{Failure, Incoming, Network, Owner},
+};
 #[cfg(feature = "io")]
 pub(crate) use self::{
     catalogue::SharedCatalogue,
@@ -40,18 +48,12 @@ pub(crate) use self::{
     network::typed::command_of,
     settings::{cluster_of_hosts, group_of},
 };
-use self::{
-    client::Client,
-    host::Host,
-    join::Join,
-    loopback::Loopback,
-    network::{Failure, Incoming, Network, Owner},
-};
 pub(crate) use self::{client::NewChannel, host::NewReplica, runtime::RuntimeRequest};
 pub use self::{
     defence::Defence,
     event::{Action, Completion, ConnectionId, Event, Level, Queue, Work},
     metrics::{Metric, MetricKind, Sample},
+    network::frame::handshake,
     settings::{Entropy, GroupObservers, Observer, ServerSettings, Settings},
 };
 pub use crate::request::{
@@ -79,6 +81,8 @@ pub struct Engine {
     host: Option<Host>,
     client: Client,
     join: Option<Join>,
+    /// `None` unless this is a host of named groups.
+    catalogue_start: Option<CatalogueStart>,
     /// The latest leader that was reported to the client.
     reported_leader: Option<NodeId>,
     /// The leader that the host knew at the end of the previous turn.
@@ -172,6 +176,7 @@ impl Engine {
             host: None,
             client: Client::new(settings, node, Arc::clone(&calls), loopback, random),
             join: None,
+            catalogue_start: None,
             reported_leader: None,
             leader_hint: None,
             requests,
@@ -468,6 +473,9 @@ impl Engine {
         {
             host.note(Defence::JoinDelayed);
             host.log(Level::Warn, problem);
+        }
+        if let Some(start) = &mut self.catalogue_start {
+            start.poll(host.lacks_catalogue(), || Waker::from(Arc::clone(&self.doorbell)));
         }
     }
 }

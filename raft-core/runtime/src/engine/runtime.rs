@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use raft_core::{Instant, NodeId, rsm::Format};
+use raft_core::{Instant, NodeId};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::{
     Engine, Entropy, ServerSettings, Settings,
-    catalogue::SharedCatalogue,
+    catalogue::{CatalogueStart, SharedCatalogue},
     client::NewChannel,
     host::{Groups, NewReplica},
 };
@@ -40,37 +40,27 @@ fn with_groups(settings: Settings) -> Settings {
 
 impl Engine {
     /// Creates a host for named groups, whose group of all hosts replicates their catalogue.
-    pub(crate) fn new_host_with_catalogue(
-        settings: Settings,
-        server: ServerSettings,
-        storage: Storage,
-        entropy: Entropy,
-    ) -> Result<(Self, Link<SharedCatalogue>)> {
-        let catalogue = SharedCatalogue::default();
-        Self::new_host(settings, server, storage, catalogue.clone(), Some(catalogue), entropy)
-    }
-
-    /// Creates a host for named groups, whose group of all hosts replicates `machine`.
-    pub(crate) fn new_host<M, F>(
+    pub(crate) fn new_host(
         settings: Settings,
         server: ServerSettings,
         mut storage: Storage,
-        machine: F,
-        catalogue: Option<SharedCatalogue>,
         entropy: Entropy,
-    ) -> Result<(Self, Link<M>)>
-    where
-        M: Replicated,
-        F: Format<Command = M::Command, Reply = M::Reply, Query = M::Query, Answer = M::Answer>,
-        F: Send + 'static,
-    {
+    ) -> Result<(Self, Link<SharedCatalogue>)> {
         let mut random = ChaCha8Rng::from_seed(entropy.seed);
         let entropy = Entropy { seed: random.random(), ..entropy };
-        let groups =
-            Groups::new(&settings, &server, &mut storage, catalogue, random, entropy.unix_ms)?;
+        let catalogue = SharedCatalogue::default();
+        let groups = Groups::new(
+            &settings,
+            &server,
+            &mut storage,
+            catalogue.clone(),
+            random,
+            entropy.unix_ms,
+        )?;
 
         let settings = with_groups(settings);
-        let (mut engine, hosts) = Self::new_server(settings, server, storage, machine, entropy)?;
+        let (mut engine, hosts) = Self::new_server(settings, server, storage, catalogue, entropy)?;
+        engine.catalogue_start = Some(CatalogueStart::new(hosts.port.detached()));
         if let Some(host) = &mut engine.host {
             host.run_groups(groups);
         }

@@ -9,8 +9,8 @@ use raft_core::{
     driver::{Happened, MemoryLog},
 };
 
-use super::Start;
-use crate::request::web::WebFilter;
+use super::{Start, network::frame::LinkLimits};
+use crate::{request::web::WebFilter, util::nanos};
 
 const MILLISECOND_NS: u64 = 1_000_000;
 
@@ -40,8 +40,12 @@ impl Settings {
     /// The default of [`Settings::frame_bytes_max`]. With the names of its fields, a list of small
     /// structs can be ten times as long in CBOR as in postcard.
     pub(crate) const FRAME_BYTES_DEFAULT: u32 = 16 << 20;
-    /// The default of [`Settings::frame_bytes_max`] in release 0.2.0 and older ones.
+    /// The default of [`Settings::frame_bytes_max`] in release 0.2.0.
     pub(crate) const FRAME_BYTES_FORMER: u32 = 1 << 20;
+
+    pub(super) fn link_limits(&self) -> LinkLimits {
+        LinkLimits { frame_bytes_max: self.frame_bytes_max, timeout_ns: nanos(self.link_timeout) }
+    }
 }
 
 impl Default for Settings {
@@ -128,7 +132,7 @@ pub(super) fn default_options() -> Options {
     options.election_max_ns = 1_000 * MILLISECOND_NS;
     options.heartbeat_ns = 100 * MILLISECOND_NS;
     options.check_quorum_ns = 1_000 * MILLISECOND_NS;
-    // A heartbeat waits behind a whole batch, and older releases accept no larger one.
+    // A heartbeat waits behind a whole batch, and 0.2.0 accepts no larger one by default.
     options.append_bytes_max = u64::from(Settings::FRAME_BYTES_FORMER / 2);
     // Without these triggers, the runtime's own `SnapshotPolicy` applies.
     options.snapshot_entries = 0;

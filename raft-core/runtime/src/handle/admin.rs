@@ -6,7 +6,7 @@ use raft_core::{
     ChangeError, ConfigAction, ConfigChange, Incarnation, Instant, LogIndex, NodeId,
     client::{
         Answer, Request,
-        protocol::{Book, Operate, Operated},
+        protocol::{Operate, Operated},
     },
     rsm::{Limits, Response, Write},
 };
@@ -190,23 +190,14 @@ impl Admin {
     /// Completes a rolling upgrade, after which servers with older code can no longer follow.
     ///
     /// The cluster moves to the [`Machine::VERSION`](raft_core::rsm::Machine::VERSION) of this
-    /// process, and starts to use the newest log records and snapshot format. The call fails
-    /// without any effect unless every member is running and has been upgraded.
+    /// process. The call fails without any effect unless every member is running and has been upgraded.
     pub fn raise_version(&self) -> Call<()> {
         self.call(|admin, deadline| async move { admin.raise(deadline).await })
     }
 
     pub(super) async fn raise(&self, deadline: Instant) -> Result<()> {
-        let addresses = self.upgraded_members(deadline).await?;
-        self.write(Write::RaiseVersion(self.version), deadline).await?;
-        if self.hosts.is_some() {
-            // The leader of the hosts writes the first book itself, after it has begun the catalogue.
-            return Ok(());
-        }
-
-        // A leader keeps the address book current from the moment that it is not empty.
-        let written = self.write(Write::SetAddresses(addresses), deadline).await;
-        written.map_err(|error| Error::Unknown(format!("the second step failed: {error}")))
+        self.check_upgraded(deadline).await?;
+        self.write(Write::RaiseVersion(self.version), deadline).await
     }
 
     /// Makes the cluster skip a command that crashes the state machine. Take the arguments from
@@ -221,7 +212,6 @@ impl Admin {
             let skip = Operation::Command(Command::Skip { index, digest });
             match admin.port.operate(timeout, leader, skip).await? {
                 OperationReply::Command(CommandReply::Begun) => Ok(()),
-                OperationReply::Unsupported => Err(too_old(leader)),
                 _ => Err(Error::unexpected_reply()),
             }
         })
@@ -314,31 +304,22 @@ impl Admin {
         Err(Error::Unknown(format!("no other server took over leadership from {old} in time")))
     }
 
-    /// Returns the addresses of the members, or an error if one of them is not known to be upgraded.
-    async fn upgraded_members(&self, deadline: Instant) -> Result<Book> {
+    /// Fails unless every member is known to have the version of this process.
+    async fn check_upgraded(&self, deadline: Instant) -> Result<()> {
         let members = self.ask_members(Timeout::At(deadline)).await?;
         let servers = self.statuses(Timeout::At(deadline)).await?;
 
-        let address_of = |member: NodeId| {
+        for member in members {
             let server = servers.iter().find(|server| server.id == member);
-            match server.map(|server| (&server.address, &server.status)) {
-                Some((address, Ok(status)))
-                    if status.version.is_some_and(|version| version >= self.version) =>
-                {
-                    Ok((member, address.clone()))
-                }
-                Some((_, Ok(_))) => Err(too_old(member)),
-                _ => Err(Error::Declined(format!(
-                    "{member} does not respond, so its version is unknown; start it or remove it"
-                ))),
-            }
-        };
-        members.into_iter().map(address_of).collect()
+            let problem = match server.and_then(|server| server.status.as_ref().ok()?.version) {
+                Some(version) if version >= self.version => continue,
+                Some(_) => "runs an older release; upgrade it first",
+                None => "does not respond, so its version is unknown; start it or remove it",
+            };
+            return Err(Error::Declined(format!("{member} {problem}")));
+        }
+        Ok(())
     }
-}
-
-pub(super) fn too_old(node: NodeId) -> Error {
-    Error::Declined(format!("{node} runs an older release; upgrade it first"))
 }
 
 impl fmt::Debug for Admin {

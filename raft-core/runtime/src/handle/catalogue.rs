@@ -8,7 +8,6 @@ use raft_core::{
 use super::{Admin, Runtime};
 use crate::{
     Call, Error, GroupInfo, GroupPhase, Result,
-    replicated::HOSTS_VERSION,
     request::{
         call::Timeout,
         command::{CatalogueCommand, Command, CommandReply},
@@ -20,7 +19,7 @@ use crate::{
 
 fn no_catalogue() -> Error {
     Error::Declined(
-        "this cluster has no catalogue of groups yet; upgrade all hosts, and then call \
+        "the hosts run 0.2.0 and have no catalogue of groups yet; upgrade one of them, or call \
          `Runtime::admin().raise_version()`"
             .into(),
     )
@@ -195,24 +194,15 @@ impl Admin {
         command: CatalogueCommand,
         deadline: Instant,
     ) -> Result<CommandReply> {
-        let send = |command| async {
-            let operation = Operation::Command(command);
-            match self.port.operate(Timeout::At(deadline), leader, operation).await? {
-                OperationReply::Command(reply) => Ok(reply),
-                _ => Err(Error::unexpected_reply()),
-            }
-        };
-
-        // An older release would ignore the request.
-        let status = send(Command::Status).await?.into_status();
-        let Some(status) = status else { return Ok(CommandReply::NoCatalogue) };
-        if status.version.is_none_or(|version| version < HOSTS_VERSION) {
-            return Ok(CommandReply::NoCatalogue);
-        }
-
-        if status.applied.is_none_or(|applied| applied < index) {
+        let timeout = Timeout::At(deadline);
+        if self.status_of(leader, timeout).await?.applied.is_none_or(|applied| applied < index) {
             return Ok(CommandReply::NotYet(format!("the catalogue of {leader} is outdated")));
         }
-        send(Command::Catalogue(command)).await
+
+        let operation = Operation::Command(Command::Catalogue(command));
+        match self.port.operate(timeout, leader, operation).await? {
+            OperationReply::Command(reply) => Ok(reply),
+            OperationReply::Core(_) => Err(Error::unexpected_reply()),
+        }
     }
 }

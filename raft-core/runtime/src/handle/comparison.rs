@@ -2,7 +2,7 @@
 
 use raft_core::{Instant, NodeId};
 
-use super::{Admin, admin::too_old};
+use super::Admin;
 use crate::{
     Call, Comparison, Error, Result,
     request::{
@@ -43,12 +43,6 @@ impl Admin {
     async fn compare_at(&self, leader: NodeId, deadline: Instant) -> Result<Option<Comparison>> {
         let send =
             |command| self.port.operate(Timeout::At(deadline), leader, Operation::Command(command));
-
-        // An older release would ignore the request, or close the connection.
-        let status = send(Command::Status).await?;
-        if !matches!(status, OperationReply::Command(CommandReply::Status(_, Some(_)))) {
-            return Err(too_old(leader));
-        }
 
         let mut awaited = None;
         loop {

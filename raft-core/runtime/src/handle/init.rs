@@ -48,7 +48,6 @@ impl Admin {
                 Ok(OperationReply::Command(CommandReply::NotYet(reason))) => {
                     obstacle.get_or_insert(Error::Declined(format!("{node} reports: {reason}")));
                 }
-                Ok(OperationReply::Unsupported) => return Err(super::admin::too_old(node)),
                 Ok(_) => return Err(Error::unexpected_reply()),
                 Err(error @ Error::Unreachable(_)) => obstacle = obstacle.or(Some(error)),
                 Err(error @ Error::Declined(_)) => rejection = Some(error),

@@ -50,30 +50,9 @@ impl Engine {
         storage: Storage,
         entropy: Entropy,
     ) -> Result<(Self, Runtime)> {
-        let (engine, hosts) = Self::new_host_with_catalogue(settings, server, storage, entropy)?;
+        let (engine, hosts) = Self::new_host(settings, server, storage, entropy)?;
         let (engine, _, runtime) = engine.with_runtime(hosts);
         Ok((engine, runtime))
-    }
-
-    /// Creates a host like [`Engine::runtime`], whose group of all hosts replicates `machine`
-    /// instead of a catalogue. It treats its groups as a cluster does before its version is raised.
-    ///
-    /// # Errors
-    /// Returns an error in the same cases as [`Engine::runtime`].
-    pub fn server_with_groups<M, F>(
-        settings: Settings,
-        server: ServerSettings,
-        storage: Storage,
-        machine: F,
-        entropy: Entropy,
-    ) -> Result<(Self, Handle<M>, Runtime)>
-    where
-        M: Replicated,
-        F: Format<Command = M::Command, Reply = M::Reply, Query = M::Query, Answer = M::Answer>,
-        F: Send + 'static,
-    {
-        let (engine, hosts) = Self::new_host(settings, server, storage, machine, None, entropy)?;
-        Ok(engine.with_runtime(hosts))
     }
 
     /// Creates a client of hosts with named groups, and its handle for the group of all hosts.

@@ -1,9 +1,6 @@
 //! The health and status of servers.
 
-use raft_core::{
-    ClusterId, NodeId,
-    client::protocol::{Operate, Operated},
-};
+use raft_core::{ClusterId, NodeId};
 
 use super::{Admin, Handle};
 use crate::{
@@ -55,7 +52,7 @@ impl<M: Replicated> Handle<M> {
 
     /// Returns the id that tells this cluster from all others of its name. A restore or a recovery changes it.
     ///
-    /// The result is `None` until this process has reached a member that runs the runtime.
+    /// The result is `None` until this process has reached a member.
     pub fn cluster_id(&self) -> Call<Option<ClusterId>> {
         let port = self.0.port.clone();
         Call::steps(|_| async move { port.submit(Effect::None, EngineRequest::ClusterId).await })
@@ -117,58 +114,33 @@ impl Admin {
         })
     }
 
+    pub(super) async fn status_of(&self, node: NodeId, timeout: Timeout) -> Result<NodeStatus> {
+        status_in(request_status(&self.port, timeout, node).await?)
+    }
+
     pub(crate) async fn health_of(&self, node: NodeId, timeout: Timeout) -> Result<Health> {
-        let status = StatusRequest::send(&self.port, timeout, node).receive().await?;
-        status.health.ok_or_else(Error::unexpected_reply)
+        self.status_of(node, timeout).await?.health.ok_or_else(Error::unexpected_reply)
     }
 
     pub(super) async fn statuses(&self, timeout: Timeout) -> Result<Vec<ServerStatus>> {
         let timeout = Timeout::At(self.port.deadline(timeout).await?);
         let servers = self.port.servers(timeout, false).await?;
         let requests: Vec<_> =
-            servers.keys().map(|id| StatusRequest::send(&self.port, timeout, *id)).collect();
+            servers.keys().map(|id| request_status(&self.port, timeout, *id)).collect();
 
         let mut statuses = Vec::new();
         for ((id, address), request) in servers.into_iter().zip(requests) {
-            statuses.push(ServerStatus { id, address, status: request.receive().await });
+            statuses.push(ServerStatus { id, address, status: request.await.and_then(status_in) });
         }
         Ok(statuses)
     }
 }
 
-/// A status request in the formats of both releases, because the server's is not known yet.
-struct StatusRequest {
-    full: Pending<OperationReply>,
-    short: Pending<OperationReply>,
+fn request_status(port: &Port, timeout: Timeout, node: NodeId) -> Pending<OperationReply> {
+    port.operate(timeout, node, Operation::Command(Command::Status))
 }
 
-impl StatusRequest {
-    fn send(port: &Port, timeout: Timeout, node: NodeId) -> Self {
-        Self {
-            full: port.operate(timeout, node, Operation::Command(Command::Status)),
-            short: port.operate(timeout, node, Operation::Core(Operate::Status)),
-        }
-    }
-
-    async fn receive(self) -> Result<NodeStatus> {
-        if let OperationReply::Command(reply) = self.full.await?
-            && let Some(status) = reply.into_status()
-        {
-            return Ok(status);
-        }
-
-        let OperationReply::Core(Operated::Status(role, term, summary)) = self.short.await? else {
-            return Err(Error::unexpected_reply());
-        };
-        Ok(NodeStatus {
-            role,
-            term,
-            summary,
-            health: None,
-            applied: None,
-            version: None,
-            failed_entry: None,
-            damage: None,
-        })
-    }
+fn status_in(reply: OperationReply) -> Result<NodeStatus> {
+    let OperationReply::Command(reply) = reply else { return Err(Error::unexpected_reply()) };
+    reply.into_status().ok_or_else(Error::unexpected_reply)
 }

@@ -102,7 +102,7 @@ impl Port {
         Ok(PendingChange::new(self, action, base, deadline))
     }
 
-    /// Asks the leader for its configuration. Servers of all releases return that when they reject a
+    /// Asks the leader for its configuration. A leader returns that when it rejects a
     /// precondition, provided that the action is otherwise possible and needed.
     pub(crate) async fn configuration(&self, deadline: Instant) -> Result<CommittedConfiguration> {
         for action in [ConfigAction::LeaveJoint, ConfigAction::Refresh] {

@@ -54,7 +54,6 @@ pub(crate) enum CatalogueCommand {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum CommandReply {
-    /// Older clients ignore the extension. Older servers omit it, and do not know `Compare`.
     Status(NodeStatus, Option<StatusExtension>),
     Begun,
     Declined(String),
@@ -63,25 +62,22 @@ pub(crate) enum CommandReply {
     Compared(Comparison),
     /// Some groups, and the id after which the next page begins if there is one.
     Groups(Vec<GroupInfo>, Option<GroupId>),
+    /// The server has no named groups, or runs 0.2.0 in a cluster whose catalogue has not started.
     NoCatalogue,
     /// The request is to be repeated, possibly at another leader, for the given reason.
     NotYet(String),
 }
 
-/// The part of a server's status that older clients could not decode in a [`NodeStatus`].
+/// The place where release 0.2.0 reads and writes a server's health. The [`NodeStatus`] of such a server
+/// has `Damaged` in place of `Diverged` and `Degraded`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct StatusExtension {
-    /// The server's health, which the [`NodeStatus`] has only if older clients know it.
     health: Option<Health>,
 }
 
 impl CommandReply {
-    /// Returns the reply with `status`, in a form that clients of all releases can decode.
-    pub(crate) fn status(mut status: NodeStatus) -> Self {
+    pub(crate) const fn status(status: NodeStatus) -> Self {
         let health = status.health;
-        if matches!(health, Some(Health::Diverged | Health::Degraded)) {
-            status.health = Some(Health::Damaged); // Older clients cannot decode these two.
-        }
         Self::Status(status, Some(StatusExtension { health }))
     }
 

@@ -115,7 +115,7 @@ pub(crate) enum EngineRequest {
 
 /// An administrative request to one server.
 pub(crate) enum Operation {
-    /// A request that servers of all releases understand.
+    /// A request of the core's protocol.
     Core(Operate),
     Command(Command),
 }
@@ -123,8 +123,6 @@ pub(crate) enum Operation {
 pub(crate) enum OperationReply {
     Core(Operated),
     Command(CommandReply),
-    /// The server runs a release that knows no [`Command`].
-    Unsupported,
 }
 
 impl Operation {

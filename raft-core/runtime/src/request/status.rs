@@ -82,8 +82,7 @@ pub struct FailedEntry {
     pub digest: u64,
 }
 
-/// A server's report about itself. A server that predates the runtime leaves out the optional
-/// fields.
+/// A server's report about itself. It always has `health`, `applied` and `version`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodeStatus {

@@ -17,7 +17,7 @@ use raft_core::{
 };
 use raft_runtime::{
     Error, Handle, Identity, SessionId,
-    engine::{Action, Engine, Entropy, Event, Settings},
+    engine::{Action, Engine, Entropy, Event, Settings, handshake},
 };
 
 use crate::cluster::{Command, Ledger, Query};
@@ -80,7 +80,7 @@ fn respond(bytes: &[u8]) -> Vec<u8> {
         let node = Some(NodeId(1));
         let book = [(NodeId(1), "server".into())].into();
         let hello = Hello { cluster: "raft".into(), node, book, ..Hello::default() };
-        return [PREFACE, &encode(Frame::Hello(hello))].concat();
+        return handshake(hello);
     }
 
     let frame = FrameOf::<Ledger>::cut(&mut BytesMut::from(bytes), usize::MAX);

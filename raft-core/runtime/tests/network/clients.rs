@@ -3,17 +3,19 @@
 use std::{
     io::{ErrorKind, Read, Write},
     net::TcpStream,
+    thread,
 };
 
 use raft_core::{
     client::protocol::{Frame, FrameOf, Hello},
     rsm::machines::{Kv, KvQuery},
 };
-use raft_runtime::{Config, Handle, NodeId, connect};
+use raft_runtime::{Config, Handle, NodeId, connect, engine};
 
-use crate::{TIMEOUT, metric, put, start, wait_for};
+use crate::{TIMEOUT, bind, metric, put, start, wait_for};
 
 const PREFACE: &[u8] = b"raft-kv1";
+const HELLO_FRAME: u8 = 0;
 const RAFT_FRAME: u8 = 2;
 const REQUEST_FRAME: u8 = 4;
 const UNKNOWN_FRAME: u8 = 99;
@@ -29,8 +31,18 @@ fn encode(frame: FrameOf<Kv>) -> Vec<u8> {
 }
 
 fn handshake(cluster: &str, node: Option<NodeId>) -> Vec<u8> {
-    let hello = Hello { cluster: cluster.into(), node, ..Hello::default() };
-    [PREFACE, &encode(Frame::Hello(hello))].concat()
+    engine::handshake(Hello { cluster: cluster.into(), node, ..Hello::default() })
+}
+
+/// Returns the handshakes of 0.1.1, which has no extension, and of 0.1.2, which has a shorter one.
+fn unsupported_handshakes(node: Option<NodeId>) -> [Vec<u8>; 2] {
+    let hello = encode(Frame::Hello(Hello { cluster: "raft".into(), node, ..Hello::default() }));
+    let hello = &hello[header(HELLO_FRAME, 0).len()..];
+
+    [&[][..], &[1, 0, 0, 0, 0, 0, 0, 0]].map(|extension| {
+        let body = [hello, extension].concat();
+        [PREFACE, &header(HELLO_FRAME, body.len() as u32), &body].concat()
+    })
 }
 
 /// Returns the header of a frame, which need not match the bytes that follow it.
@@ -61,7 +73,7 @@ fn garbage_closes_its_connection_and_is_counted() {
         [PREFACE, &header(RAFT_FRAME, 0)].concat(),               // The handshake is missing.
         after_handshake(&header(REQUEST_FRAME, u32::MAX)),
         after_handshake(&header(UNKNOWN_FRAME, 0)),
-        after_handshake(&[header(REQUEST_FRAME, 3), vec![1, 1, 200]].concat()), // Undecodable.
+        after_handshake(&[header(REQUEST_FRAME, 1), vec![200]].concat()), // The tag is incomplete.
         after_handshake(&encode(Frame::Raft("only nodes may send this".into()))),
     ];
     garbage.iter().for_each(|bytes| await_close(send(&address, bytes)));
@@ -70,6 +82,34 @@ fn garbage_closes_its_connection_and_is_counted() {
     await_close(send(&address, &handshake("another", None)));
     assert_eq!(metric(&address, "foreign_connections"), 1);
     put(&server, "a", "b");
+}
+
+#[test]
+fn a_client_or_a_peer_of_a_release_before_0_2_0_is_rejected_with_the_next_step() {
+    let (_server, address) = single(Config::new());
+
+    for handshake in [None, Some(NodeId(9))].into_iter().flat_map(unsupported_handshakes) {
+        let mut reply = Vec::new();
+        send(&address, &handshake).read_to_end(&mut reply).unwrap();
+        let reply = String::from_utf8_lossy(&reply);
+        assert!(reply.contains("upgrade that side to 0.2.0 first"), "{reply}");
+    }
+}
+
+#[test]
+fn a_client_reports_a_server_of_a_release_before_0_2_0() {
+    for handshake in unsupported_handshakes(Some(NodeId(1))) {
+        let (listener, address) = bind();
+        let server = thread::spawn(move || {
+            let (mut socket, _) = listener.accept().unwrap();
+            socket.write_all(&handshake).unwrap();
+            await_close(socket);
+        });
+
+        let error = connect::<Kv>([&address]).unwrap().connected().wait().unwrap_err().to_string();
+        assert!(error.contains("upgrade that side to 0.2.0 first"), "{error}");
+        server.join().unwrap();
+    }
 }
 
 #[test]

@@ -18,7 +18,9 @@ use raft_core::{
         protocol::{Frame, FrameOf, Hello},
     },
 };
-use raft_runtime::{ClientConfig, Handle, Runtime, connect, connect_with, start};
+use raft_runtime::{
+    ClientConfig, Handle, Runtime, connect, connect_with, engine::handshake, start,
+};
 
 use crate::{
     TIMEOUT, bind, metric,
@@ -73,8 +75,7 @@ fn a_client_that_reads_late_costs_little_memory_and_gets_every_response() {
     const REQUESTS: u64 = 1_000;
     let (server, results) = counting_server();
     let encode = |frame: FrameOf<Texts>| frame.encode(usize::MAX).unwrap();
-    let mut bytes = b"raft-kv1".to_vec();
-    bytes.extend(encode(Frame::Hello(Hello { cluster: "raft".into(), ..Hello::default() })));
+    let mut bytes = handshake(Hello { cluster: "raft".into(), ..Hello::default() });
     for call in 0..REQUESTS {
         let read = Request::Read(ReadRequest::default(), Query::Produce(LARGE));
         bytes.extend(encode(Frame::Ask(Tag { call: CallId(call), attempt: 1 }, read.into())));
@@ -98,9 +99,12 @@ fn a_client_that_reads_late_costs_little_memory_and_gets_every_response() {
         let read = socket.read(&mut buffer).unwrap();
         assert!(read > 0, "the connection ended after {answers} responses");
         input.extend_from_slice(&buffer[..read]);
-        while let Some(frame) = FrameOf::<Texts>::cut(&mut input, usize::MAX).unwrap() {
-            let is_read =
-                matches!(frame, Frame::Answer(_, answer) if matches!(*answer, Answer::Read { .. }));
+        // The core cannot decode the runtime's own frames, such as `Busy`.
+        while let Some(frame) = FrameOf::<Texts>::cut(&mut input, usize::MAX).transpose() {
+            let is_read = matches!(
+                frame,
+                Ok(Frame::Answer(_, answer)) if matches!(*answer, Answer::Read { .. })
+            );
             answers += u64::from(is_read);
         }
     }

@@ -12,7 +12,9 @@ use raft_core::{
 };
 use raft_runtime::{
     Admin, ClientConfig, Config, ConfigAction, ConfigChange, GroupConfig, Handle, Health, Limits,
-    LogIndex, Never, NodeId, Runtime, connect_with, start,
+    LogIndex, Never, NodeId, Runtime, connect_with,
+    engine::handshake,
+    start,
     transport::{Certificates, Tls, Transport},
 };
 use tempfile::TempDir;
@@ -152,7 +154,7 @@ fn a_client_certificate_cannot_administer_a_named_group() {
 }
 
 #[tokio::test]
-async fn a_client_certificate_cannot_administer_in_the_earlier_protocol() {
+async fn a_client_certificate_cannot_administer_with_frames_that_no_handle_sends() {
     type Untyped = Frame<(), (), (), ()>;
     let cluster = Cluster::new(1);
     let mut stream =
@@ -160,14 +162,14 @@ async fn a_client_certificate_cannot_administer_in_the_earlier_protocol() {
 
     let tag = Tag { call: CallId(1), attempt: 1 };
     let frames = [
-        Untyped::Hello(Hello { cluster: "raft".into(), ..Hello::default() }),
         Untyped::Ask(tag, Request::join(NodeId(2), Default::default()).into()),
         Untyped::Ask(tag, Request::Write(Write::SetAddresses(BTreeMap::new())).into()),
         Untyped::Operate(1, Operate::Snapshot(LogIndex(1))),
         Untyped::Operate(1, Operate::Piece(StageId(1), 0, 100)),
     ];
 
-    stream.write_all(b"raft-kv1").await.unwrap();
+    let hello = Hello { cluster: "raft".into(), ..Hello::default() };
+    stream.write_all(&handshake(hello)).await.unwrap();
     for frame in &frames {
         stream.write_all(&frame.encode(usize::MAX).unwrap()).await.unwrap();
     }
@@ -175,12 +177,14 @@ async fn a_client_certificate_cannot_administer_in_the_earlier_protocol() {
     stream.read_exact(&mut [0; 8]).await.unwrap();
     let mut input = bytes::BytesMut::new();
     let mut responses = Vec::new();
-    while responses.len() < frames.len() {
+    while responses.len() <= frames.len() {
         assert_ne!(stream.read_buf(&mut input).await.unwrap(), 0);
-        responses.extend(std::iter::from_fn(|| Untyped::cut(&mut input, usize::MAX).unwrap()));
+        // The core cannot decode the runtime's own frames, such as `Pong`.
+        let received = std::iter::from_fn(|| Untyped::cut(&mut input, usize::MAX).transpose());
+        responses.extend(received.flatten());
     }
 
-    let never = Untyped::Answer(tag, Answer::Never(Never::Unwritable).into());
+    let never = Untyped::Answer(tag, Answer::Never(Never::Forbidden).into());
     let refused = Untyped::Operated(1, Operated::Refused(Never::Forbidden.to_string()).into());
     assert_eq!(responses[1..], [never.clone(), never, refused.clone(), refused]);
 }

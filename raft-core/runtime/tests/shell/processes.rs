@@ -12,7 +12,7 @@ use std::{
 
 use bytes::BytesMut;
 use raft_core::client::protocol::{Frame, Hello};
-use raft_runtime::{Handle, connect};
+use raft_runtime::{Handle, connect, engine::handshake};
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 
 use crate::{Queue, enqueue};
@@ -182,10 +182,9 @@ fn every_application_has_the_maintenance_subcommands() {
 /// Opens a connection and sends the handshake of a client.
 fn greet(address: &str) -> TcpStream {
     let hello = Hello { cluster: "raft".into(), ..Hello::default() };
-    let hello = Frame::<(), (), (), ()>::Hello(hello).encode(usize::MAX).unwrap();
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-    stream.write_all(&[PREFACE, &hello].concat()).unwrap();
+    stream.write_all(&handshake(hello)).unwrap();
     stream
 }
 

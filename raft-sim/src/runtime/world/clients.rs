@@ -62,7 +62,7 @@ pub(super) type Script<'a> = Rc<RefCell<VecDeque<&'a ClientOp>>>;
 pub(super) struct Caller<'a, A: Application> {
     pub(super) application: &'a A,
     pub(super) handle: Handle<Machine<A>>,
-    /// The hosts, if this caller administers a cluster with a catalogue. It then uses `handle` only to
+    /// The hosts, if this caller administers a cluster with named groups. It then uses `handle` only to
     /// sleep, because a `Runtime` has no timer.
     pub(super) hosts: Option<Runtime>,
     pub(super) ledger: SharedLedger,

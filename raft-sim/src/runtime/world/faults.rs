@@ -170,7 +170,7 @@ impl<A: Application> World<'_, A> {
             Fault::WipeRemoved { node } => (AxisId::Replace, self.wipe_removed(host_of(node))),
             Fault::LoseMajority { .. } => (AxisId::Recovery, self.restore(word)),
             // The operator skips commands only in the group that the oracles of Raft check.
-            Fault::Poison {} if self.groups.has_catalogue => (AxisId::Poison, false),
+            Fault::Poison {} if !self.groups.is_empty() => (AxisId::Poison, false),
             Fault::Poison {} => {
                 self.ledger.lock().poisons_next = true;
                 (AxisId::Poison, true)

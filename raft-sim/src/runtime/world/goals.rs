@@ -100,7 +100,7 @@ impl<A: Application> Caller<'_, A> {
         Ok(())
     }
 
-    /// Waits until this server reports that it is ready and, in a run without a catalogue, can read its
+    /// Waits until this server reports that it is ready and, in a run without named groups, can read its
     /// own state.
     pub(super) async fn await_ready(&self) -> Result<()> {
         self.repeat(async |_| matches!(self.health().await, Ok(Health::Ready))).await?;

@@ -252,9 +252,9 @@ impl<'a, A: Application> World<'a, A> {
 
     /// Makes `engine` the process on `host`, and starts its clients.
     pub(super) fn launch(&mut self, host: usize, Started { engine, handle, runtime }: Started<A>) {
-        let hosts = if self.groups.has_catalogue { runtime.clone() } else { None };
+        let hosts = runtime.clone();
         let caller = self.new_caller(host, handle, hosts, self.ledger.clone(), Tasks::default());
-        if !self.groups.has_catalogue {
+        if runtime.is_none() {
             self.start_clients(host, &engine, &caller);
         }
 

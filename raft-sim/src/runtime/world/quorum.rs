@@ -51,7 +51,7 @@ impl<A: Application> World<'_, A> {
         self.net.heal(self.watch.now);
 
         let mut hosts = core::mem::take(&mut self.isolated);
-        if self.groups.has_catalogue {
+        if !self.groups.is_empty() {
             hosts = (0..self.hosts.len()).collect(); // No process has used a named group yet.
         }
         hosts.into_iter().for_each(|host| self.demand_progress(host));

@@ -81,7 +81,7 @@ impl<A: Application> World<'_, A> {
     pub(super) fn check_leadership(&mut self, host: usize) {
         let Some(process) = &self.hosts[host].process else { return };
         // A `Runtime` does not report the leadership of the hosts.
-        if self.groups.has_catalogue {
+        if !self.groups.is_empty() {
             return;
         }
         let Some(node) = process.engine.node() else { return };

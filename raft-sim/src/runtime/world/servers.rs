@@ -1,11 +1,9 @@
 //! Starts, observes and crashes servers, and checks what their data directories keep.
 
-use raft_core::{
-    Configuration, Incarnation, Lifecycle, LogPosition, Node, NodeId, Output, rsm::Format,
-};
+use raft_core::{Configuration, Incarnation, Lifecycle, LogPosition, Node, NodeId, Output};
 use raft_runtime::{
     Error, Identity, Result,
-    engine::{Engine, Entropy, Queue as WorkQueue, ServerSettings, Settings, Start},
+    engine::{Engine, Queue as WorkQueue, ServerSettings, Start},
     store::Storage,
 };
 
@@ -25,7 +23,6 @@ use crate::{
     oracle::{Observation, coverage::Point, servers},
     runtime::{
         Application,
-        application::{AnswerOf, CommandOf, QueryOf, ReplyOf},
         fs::{DATABASE_PREFIX, Disk},
         probe::Probe,
     },
@@ -205,29 +202,6 @@ pub(super) fn blank_disk(schedule: &Schedule, id: NodeId, word: u64) -> Disk {
     disk
 }
 
-fn start_engine<A: Application, F>(
-    has_groups: bool,
-    settings: Settings,
-    server_settings: ServerSettings,
-    storage: Storage,
-    machine: Probe<F>,
-    entropy: Entropy,
-) -> Result<Started<A>>
-where
-    F: Format<Command = CommandOf<A>, Reply = ReplyOf<A>, Query = QueryOf<A>, Answer = AnswerOf<A>>,
-    F: Send + 'static,
-{
-    if has_groups {
-        let (engine, handle, runtime) =
-            Engine::server_with_groups(settings, server_settings, storage, machine, entropy)?;
-        Ok(Started { engine, handle, runtime: Some(runtime) })
-    } else {
-        let (engine, handle) =
-            Engine::server(settings, server_settings, storage, machine, entropy)?;
-        Ok(Started { engine, handle, runtime: None })
-    }
-}
-
 impl<A: Application> World<'_, A> {
     pub(super) fn start_server(&mut self, host: usize) {
         if self.servers[host].is_held {
@@ -329,7 +303,7 @@ impl<A: Application> World<'_, A> {
         }
 
         let entropy = self.entropy(host);
-        if self.groups.has_catalogue {
+        if !self.groups.is_empty() {
             let (engine, runtime) = Engine::runtime(settings, server_settings, storage, entropy)?;
             let handle = runtime.handle(FIRST_GROUP)?;
             return Ok(Started { engine, handle, runtime: Some(runtime) });
@@ -337,14 +311,14 @@ impl<A: Application> World<'_, A> {
 
         let id = server.id;
         let ledger = self.ledger.clone();
-        let has_groups = !self.groups.is_empty();
-        if server.is_upgraded {
+        let (engine, handle) = if server.is_upgraded {
             let machine = Probe::new(self.application.machine(), id, ledger);
-            start_engine::<A, _>(has_groups, settings, server_settings, storage, machine, entropy)
+            Engine::server(settings, server_settings, storage, machine, entropy)?
         } else {
             let machine = Probe::new(self.application.old_machine(), id, ledger);
-            start_engine::<A, _>(has_groups, settings, server_settings, storage, machine, entropy)
-        }
+            Engine::server(settings, server_settings, storage, machine, entropy)?
+        };
+        Ok(Started { engine, handle, runtime: None })
     }
 
     /// Reports the start of a server, and checks that its disk has kept every durable write.

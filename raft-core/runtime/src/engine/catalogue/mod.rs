@@ -10,6 +10,7 @@
 mod history;
 mod machine;
 mod row;
+mod start;
 #[cfg(test)]
 mod tests;
 
@@ -22,6 +23,7 @@ pub(crate) use self::machine::SharedCatalogue;
 pub(super) use self::{
     history::History,
     row::{Change, Holder, Phase, Plan, Row},
+    start::CatalogueStart,
 };
 
 /// A command of the catalogue.

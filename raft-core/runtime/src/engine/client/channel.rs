@@ -216,7 +216,7 @@ impl Channel {
                 Some(client) => client.unreachable(now, tag),
                 None => self.calls.on_not_sent(now, tag),
             },
-            Sender::Operation(number) | Sender::Command(number) => {
+            Sender::Operation(number) => {
                 self.operator.on_not_sent(links, number);
             }
         }

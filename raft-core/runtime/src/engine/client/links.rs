@@ -24,7 +24,7 @@ use crate::{
         host::Finding,
         network::{
             Closed, Failure, FailureKind, Network, Owner, Watchdog,
-            frame::{Control, Extension, Greeting, HEADER_BYTES, LinkLimits},
+            frame::{Control, Extension, Greeting, HEADER_BYTES},
             routed::Route,
         },
         spare_addresses::SPARE_ADDRESSES_MAX,
@@ -33,7 +33,6 @@ use crate::{
         call::{Reply, complete},
         status::Probed,
     },
-    util::nanos,
 };
 
 /// The maximum number of frames that wait for one dial.
@@ -52,8 +51,6 @@ const NO_SERVER: NodeId = NodeId(0);
 pub(super) enum Sender {
     Call(Tag),
     Operation(u64),
-    /// An operation that a server which predates the runtime would not understand.
-    Command(u64),
 }
 
 /// The source of a request.
@@ -67,8 +64,6 @@ pub(super) struct Origin {
 pub(super) enum LinkEvent {
     /// The request was not sent, for example because the server is unreachable or a queue is full.
     NotSent(Origin),
-    /// The command with this number was not sent, because the server is too old.
-    Unsupported(u64),
     /// The connection to this server has broken, and the requests on it may be lost.
     HungUp(NodeId),
     /// The set of known servers has changed.
@@ -91,10 +86,7 @@ enum State {
     #[default]
     Closed,
     Dialing(ConnectionId, Vec<(Origin, Vec<u8>)>),
-    Open {
-        connection: ConnectionId,
-        is_extended: bool,
-    },
+    Open(ConnectionId),
 }
 
 #[derive(Default)]
@@ -118,7 +110,7 @@ struct Link {
 impl Link {
     const fn connection(&self) -> Option<ConnectionId> {
         match self.state {
-            State::Open { connection, .. } => Some(connection),
+            State::Open(connection) => Some(connection),
             State::Closed | State::Dialing(..) => None,
         }
     }
@@ -150,7 +142,7 @@ pub(super) struct Links {
     is_local_server_lost: bool,
     last_failure: Option<String>,
     timeout_ns: u64,
-    /// This process's own limit, which applies to the servers that state none.
+    /// This process's own limit, which applies until a server has stated its limit.
     frame_bytes_max: usize,
     /// The servers that are busy but advancing, and until when that is assumed. An entry with the
     /// number of a channel applies only to that channel.
@@ -161,13 +153,11 @@ pub(super) struct Links {
 impl Links {
     pub(super) fn new(settings: &Settings, local: Option<NodeId>) -> Self {
         let hello = Hello { cluster: settings.cluster.clone(), ..Hello::default() };
-        let timeout_ns = nanos(settings.link_timeout);
-        let limits = LinkLimits { frame_bytes_max: settings.frame_bytes_max, timeout_ns };
-        let extension =
-            Extension { limits: Some(limits), handle_of: local, ..Extension::default() };
+        let limits = settings.link_limits();
+        let extension = Extension { limits, handle_of: local, ..Extension::default() };
 
         Self {
-            greeting: Greeting { hello, extension: Some(extension) },
+            greeting: Greeting { hello, extension },
             local,
             local_requests: Vec::new(),
             links: BTreeMap::new(),
@@ -180,7 +170,7 @@ impl Links {
             finding: None,
             is_local_server_lost: false,
             last_failure: None,
-            timeout_ns,
+            timeout_ns: limits.timeout_ns,
             frame_bytes_max: settings.frame_bytes_max as usize,
             busy: BTreeMap::new(),
             events: VecDeque::new(),
@@ -230,7 +220,7 @@ impl Links {
         let mut peers = self.only(first.or(self.local).unwrap_or(NO_SERVER));
         peers.members(&self.servers());
 
-        let open = self.links.iter().find(|(_, link)| matches!(link.state, State::Open { .. }));
+        let open = self.links.iter().find(|(_, link)| matches!(link.state, State::Open(_)));
         if let Some((open, _)) = open
             && first.is_none()
             && self.local.is_none()
@@ -302,8 +292,7 @@ impl Links {
     }
 
     pub(super) fn is_connected(&self) -> bool {
-        self.local.is_some()
-            || self.links.values().any(|link| matches!(link.state, State::Open { .. }))
+        self.local.is_some() || self.links.values().any(|link| matches!(link.state, State::Open(_)))
     }
 
     /// Requests a search that includes the `peers` of the local server. A server without a
@@ -396,15 +385,12 @@ impl Links {
             return;
         };
 
-        match (&mut link.state, origin.sender) {
-            (State::Open { is_extended: false, .. }, Sender::Command(number)) => {
-                self.events.push_back(LinkEvent::Unsupported(number));
-            }
-            (State::Open { connection, .. }, _) if network.send(now, *connection, &frame) => {}
-            (State::Dialing(_, waiting), _) if waiting.len() < WAITING_MAX => {
+        match &mut link.state {
+            State::Open(connection) if network.send(now, *connection, &frame) => {}
+            State::Dialing(_, waiting) if waiting.len() < WAITING_MAX => {
                 waiting.push((origin, frame))
             }
-            (State::Closed, _) if link.dial_not_before <= now => {
+            State::Closed if link.dial_not_before <= now => {
                 let address = match &link.route {
                     Some(route) if link.attempt.is_multiple_of(2) => route.clone(),
                     _ => link.advertised.clone(),
@@ -417,13 +403,10 @@ impl Links {
         }
     }
 
-    /// Makes each open connection prove that it works, because notifications may be due on it. Skips
-    /// the servers that predate the runtime.
+    /// Makes each open connection prove that it works, because notifications may be due on it.
     pub(super) fn ping(&self, now: Instant, network: &mut Network) {
-        for link in self.links.values() {
-            if let State::Open { connection, is_extended: true } = link.state {
-                network.send(now, connection, &Control::Ping.encode());
-            }
+        for connection in self.links.values().filter_map(Link::connection) {
+            network.send(now, connection, &Control::Ping.encode());
         }
     }
 
@@ -479,8 +462,8 @@ impl Links {
                 }
 
                 let advertised = theirs.hello.book.get(&id).cloned();
-                let replaced = theirs.extension.iter().flat_map(|extension| &extension.replaced);
-                let replaced = replaced.map(|replaced| replaced.cluster).collect();
+                let replaced =
+                    theirs.extension.replaced.iter().map(|replaced| replaced.cluster).collect();
                 Probed::Server { id, advertised, cluster: theirs.cluster_id(), replaced }
             }
         };
@@ -577,20 +560,17 @@ impl Links {
         node: NodeId,
         theirs: &Greeting,
     ) -> Result<(), Failure> {
-        let stated = theirs.limits().map(|limits| limits.frame_bytes_max as usize);
-        let frame_bytes_max = stated.unwrap_or(self.frame_bytes_max);
-        let is_extended = theirs.extension.is_some();
-
+        let frame_bytes_max = theirs.extension.limits.frame_bytes_max as usize;
         let Some(link) = self.link_to_open(node) else {
             self.connections.remove(&connection);
             return Err(Failure::new(FailureKind::Ended, "only the address book was needed"));
         };
         link.failure = None;
         link.frame_bytes_max = Some(frame_bytes_max);
-        let previous = mem::replace(&mut link.state, State::Open { connection, is_extended });
+        let previous = mem::replace(&mut link.state, State::Open(connection));
 
-        let acknowledges = stated.is_some();
-        network.watch(connection, Watchdog { expects_replies: true, acknowledges, pings: false });
+        let watchdog = Watchdog { expects_replies: true, acknowledges: true, pings: false };
+        network.watch(connection, watchdog);
         self.connections.insert(connection, Target::Server(node));
 
         let State::Dialing(dialed, waiting) = previous else { return Ok(()) };
@@ -620,17 +600,13 @@ impl Links {
 
     /// Adopts the cluster id and the addresses in a server's greeting.
     pub(super) fn adopt(&mut self, theirs: &Greeting) {
-        let own = self.greeting.extension.get_or_insert_default();
-        if own.cluster == ClusterId(0) {
-            own.cluster = theirs.cluster_id().unwrap_or_default();
+        if self.cluster_id().is_none() {
+            self.greeting.extension.cluster = theirs.extension.cluster;
         }
 
         let servers_before = self.servers();
         let hello = &theirs.hello;
-        let index = match &theirs.extension {
-            Some(extension) => extension.configuration_index,
-            None => self.book_index,
-        };
+        let index = theirs.extension.configuration_index;
         self.unlist_missing(&hello.book, hello.node, index);
 
         // An uncommitted configuration can be truncated, after which an older one is the newest.
@@ -748,7 +724,7 @@ mod tests {
         let hello =
             Hello { node: Some(NodeId(sender)), term: Term(term), book, ..Hello::default() };
         let extension = Extension { configuration_index: LogIndex(index), ..Extension::default() };
-        links.adopt(&Greeting { hello, extension: Some(extension) });
+        links.adopt(&Greeting { hello, extension });
         links.servers().iter().map(|node| node.0).collect()
     }
 
@@ -785,8 +761,7 @@ mod tests {
         let links = &mut Links::new(&Settings::default(), None);
         let connection = ConnectionId::Dialed(7);
         adopt(links, 1, 1, 1, &[1, 4]);
-        links.links.get_mut(&NodeId(4)).unwrap().state =
-            State::Open { connection, is_extended: true };
+        links.links.get_mut(&NodeId(4)).unwrap().state = State::Open(connection);
         links.connections.insert(connection, Target::Server(NodeId(4)));
 
         assert_eq!(adopt(links, 1, 1, 2, &[1]), [1, 4]);

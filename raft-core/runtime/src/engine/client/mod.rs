@@ -46,7 +46,7 @@ use crate::{
     Error, Replicated,
     request::{
         mailbox::Mailbox,
-        messages::{EngineRequest, OperationReply, Request},
+        messages::{EngineRequest, Request},
     },
     util::earliest,
 };
@@ -120,9 +120,6 @@ impl Client {
                 if let Some(channel) = channel {
                     channel.on_not_sent(now, &self.links, sender);
                 }
-            }
-            LinkEvent::Unsupported(number) => {
-                self.main.operator.on_reply(number, OperationReply::Unsupported)
             }
             LinkEvent::HungUp(node) => {
                 self.main.on_hung_up(now, node);

@@ -106,18 +106,15 @@ impl Operator {
         self.last_number += 1;
         let number = self.last_number;
         let effect = operation.effect();
-        let (sender, frame) = match operation {
+        let frame = match operation {
             Operation::Core(operation) => {
-                let frame = UntypedFrame::Operate(number, operation).encode(usize::MAX);
-                (Sender::Operation(number), frame.unwrap_or_default())
+                UntypedFrame::Operate(number, operation).encode(usize::MAX).unwrap_or_default()
             }
-            Operation::Command(command) => {
-                (Sender::Command(number), Control::Command(number, command).encode())
-            }
+            Operation::Command(command) => Control::Command(number, command).encode(),
         };
 
         self.operations.insert(number, PendingOperation { node, deadline, effect, reply });
-        context.send_frame(node, sender, frame);
+        context.send_frame(node, Sender::Operation(number), frame);
     }
 
     pub(super) fn on_reply(&mut self, number: u64, reply: OperationReply) {

@@ -53,8 +53,6 @@ pub(super) enum Caller {
     /// This process's administrative requests, which are encoded like those of a remote client.
     Admin,
     Remote(ConnectionId),
-    /// A remote client that predates the runtime.
-    Legacy(ConnectionId),
     /// A handle for a named group, by its connection and its number. Without a connection, the handle
     /// is in this process.
     Routed(Option<ConnectionId>, u64),
@@ -64,8 +62,8 @@ pub(super) enum Caller {
 #[derive(Clone, Copy)]
 pub(super) struct Requester {
     caller: Caller,
-    /// The encoding of the request. It is `None` from an older client, for an encoded request without
-    /// a command or a query, and for a local read of this process's handle.
+    /// The encoding of the request. It is `None` for an encoded request without a stamp, and for a local
+    /// read of this process's handle.
     encoding: Option<Syntax>,
 }
 
@@ -111,13 +109,6 @@ pub(super) trait Group: Any + Send {
 
     /// Describes how this replica and the peer that has `stated` its schema would misread each other.
     fn peer_conflict(&self, stated: &[u8]) -> Option<String>;
-
-    /// Lets later snapshots describe the state's type, which earlier releases cannot read.
-    fn allow_descriptions(&mut self);
-
-    /// Lets the log contain `Write::CloseOwn`, which earlier releases cannot apply. Until then, that
-    /// request becomes a plain `Close`.
-    fn allow_close_own(&mut self);
 
     /// Sets the terms on which a leader makes the group adopt the rules, or `None` unless all members
     /// know them.
@@ -180,7 +171,7 @@ pub(super) trait Group: Any + Send {
     /// Returns whether responses wait for the local handle.
     fn has_local_answers(&self) -> bool;
 
-    /// Returns whether any query waits for its result. Clients that predate the runtime do not count.
+    /// Returns whether any query waits for its result.
     fn has_reads(&self) -> bool;
 
     /// Starts to record the steps for [`Group::report_to`].

@@ -55,8 +55,6 @@ impl Retries {
         request: &Request<C, Q>,
     ) -> bool {
         match request {
-            // The call ids of older clients are not unique.
-            _ if matches!(from, Caller::Legacy(_)) => false,
             Request::Write(_) if tag.attempt > FIRST_ATTEMPT && node.role() == Role::Leader => {
                 self.repeats(now, node.term(), from, tag)
             }

@@ -60,8 +60,6 @@ pub(super) struct MachineWorker<F: Format> {
     pub(super) machine: MachineHalf<F>,
     files: Snapshots,
     schema: Arc<Schema>,
-    /// Whether the snapshots describe the state's type.
-    describes: bool,
     /// The state before the restart, until the state machine has reached its entry.
     expected: Option<FinalState>,
     applied_at_start: LogIndex,
@@ -104,13 +102,13 @@ const fn database_error(failure: HostFailure) -> Error {
 }
 
 impl<F: Format> MachineWorker<F> {
-    pub(super) fn new(machine: MachineHalf<F>, files: Snapshots, schema: Arc<Schema>) -> Self {
+    pub(super) fn new(mut machine: MachineHalf<F>, files: Snapshots, schema: Arc<Schema>) -> Self {
+        machine.describe_state(schema.state_description());
         Self {
             applied_at_start: machine.applied(),
             machine,
             files,
             schema,
-            describes: false,
             expected: None,
             checked_version: None,
             failure: None,
@@ -121,13 +119,7 @@ impl<F: Format> MachineWorker<F> {
         self.expected = state;
     }
 
-    /// Runs `tasks`. If `describes` is set, snapshots describe the state's type from now on.
-    pub(super) fn run(&mut self, tasks: Vec<Task<F>>, describes: bool) -> Result<Progress<F>> {
-        if describes && !self.describes {
-            self.describes = true;
-            self.machine.describe_state(self.schema.state_description());
-        }
-
+    pub(super) fn run(&mut self, tasks: Vec<Task<F>>) -> Result<Progress<F>> {
         if let Some(failure) = &self.failure {
             return Err(failure.clone());
         }

@@ -42,7 +42,7 @@ fn is_for_all(frame: &[u8]) -> bool {
 }
 
 /// Returns the response that rejects the request `frame`, or `None` if it is not a request.
-fn rejection(frame: &[u8], never: Never) -> Option<Vec<u8>> {
+fn rejection(frame: &[u8]) -> Option<Vec<u8>> {
     let reason = || Never::Forbidden.to_string();
     let response: UntypedFrame = match frame::split(frame) {
         (Some(kind::CONTROL), body) => {
@@ -52,7 +52,7 @@ fn rejection(frame: &[u8], never: Never) -> Option<Vec<u8>> {
         (Some(kind::OPERATE), body) => {
             Frame::Operated(postcard::from_bytes(body).ok()?, Operated::Refused(reason()).into())
         }
-        _ => Frame::Answer(frame::tag(frame, kind::ASK)?, Answer::Never(never).into()),
+        _ => Frame::Answer(frame::tag(frame, kind::ASK)?, Answer::Never(Never::Forbidden).into()),
     };
     response.encode(usize::MAX).ok()
 }
@@ -85,12 +85,9 @@ pub(super) const fn is_public(command: &Command) -> bool {
 }
 
 /// Returns the response to an administrative request from a client that may not make it.
-pub(super) fn forbid(mut frame: BytesMut, is_extended: bool) -> Result<Vec<u8>, Failure> {
-    // A client that predates the runtime could not decode the reason, and would keep retrying.
-    let never = if is_extended { Never::Forbidden } else { Never::Unwritable };
+pub(super) fn forbid(mut frame: BytesMut) -> Result<Vec<u8>, Failure> {
     let route = Route::take(&mut frame);
-
-    let response = rejection(&frame, never)
+    let response = rejection(&frame)
         .ok_or_else(|| Failure::garbage("a client sent a frame that is not a request"))?;
     Ok(route.map(|route| route.wrap(&response)).unwrap_or(response))
 }

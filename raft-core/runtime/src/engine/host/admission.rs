@@ -47,9 +47,7 @@ impl Admission<'_> {
 
         let choice = self.choose_between_disks(network, node, theirs);
         // The rejected server cannot tell this reason from the greeting.
-        if let Err(failure) = &choice
-            && theirs.extension.is_some()
-        {
+        if let Err(failure) = &choice {
             network.send(now, connection, &Control::Rejected(failure.to_string()).encode());
         }
         choice
@@ -63,7 +61,7 @@ impl Admission<'_> {
         theirs: &Greeting,
     ) -> Option<String> {
         let own = network.limits().frame_bytes_max;
-        let other = theirs.limits()?.frame_bytes_max;
+        let other = theirs.extension.limits.frame_bytes_max;
         let is_first_connection = self.peers.greeting(node).is_none();
         let are_defaults =
             own == Settings::FRAME_BYTES_DEFAULT && other == Settings::FRAME_BYTES_FORMER;
@@ -106,11 +104,7 @@ impl Admission<'_> {
     }
 
     fn check_schema(&self, theirs: &Greeting) -> Result<(), Failure> {
-        match theirs
-            .extension
-            .as_ref()
-            .and_then(|extension| self.main.peer_conflict(&extension.schema))
-        {
+        match self.main.peer_conflict(&theirs.extension.schema) {
             Some(conflict) => Err(Failure::new(
                 FailureKind::Foreign,
                 format!("its state machine has incompatible types: {conflict}"),

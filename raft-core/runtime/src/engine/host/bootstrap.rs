@@ -49,11 +49,7 @@ pub(super) struct PendingBootstrap {
 }
 
 pub(super) enum Decision {
-    Bootstrap {
-        arguments: Bootstrap,
-        /// Whether all members are known to run the runtime, and no earlier release.
-        are_all_extended: bool,
-    },
+    Bootstrap(Bootstrap),
     /// The given peer is in a cluster that has moved past its initial configuration, or was
     /// bootstrapped with other members or disks.
     Abandon(NodeId),
@@ -176,7 +172,7 @@ impl PendingBootstrap {
         let existing = peers.connected().find(|(_, greeting)| greeting.hello.term > Term::ZERO);
         match existing {
             Some((_, greeting)) if self.is_initial_configuration(greeting) => {
-                self.with_disks(&greeting.hello.disks, false)
+                self.with_disks(&greeting.hello.disks)
             }
             Some((node, _)) => Decision::Abandon(node),
             None => self.decide_for_new_cluster(peers, is_requested),
@@ -188,23 +184,24 @@ impl PendingBootstrap {
         let mut disks = Disks::from([(self.me, self.incarnation)]);
         let mut missing = Vec::new();
         let mut corrupt = Vec::new();
-        let mut are_all_extended = true;
 
         for node in self.proposal.members.iter().filter(|node| **node != self.me) {
-            let disk = peers.greeting(*node).and_then(|greeting| greeting.hello.disks.get(node));
-            let Some(disk) = disk else {
+            let Some(Greeting { hello, extension }) = peers.greeting(*node) else {
+                missing.push(node.to_string());
+                continue;
+            };
+            let Some(disk) = hello.disks.get(node) else {
                 missing.push(node.to_string());
                 continue;
             };
 
-            let extension = peers.extension(*node);
-            if let Some(damage) = extension.and_then(|extension| extension.damage.as_ref()) {
+            if let Some(damage) = &extension.damage {
                 return Decision::Wait(format!(
                     "the cluster is not bootstrapped, because {node} has had data: {}",
                     damage.description
                 ));
             }
-            let theirs = extension.and_then(|extension| extension.proposal.as_ref());
+            let theirs = extension.proposal.as_ref();
             if let Some(difference) = theirs.and_then(|theirs| self.difference(theirs)) {
                 return Decision::Wait(format!(
                     "the cluster is not bootstrapped, because {node} {difference}"
@@ -215,7 +212,6 @@ impl PendingBootstrap {
                 corrupt.push(node.to_string());
             }
             disks.insert(*node, *disk);
-            are_all_extended &= extension.is_some();
         }
 
         // A node without data cannot vote, so the others must be able to elect a leader.
@@ -238,7 +234,7 @@ impl PendingBootstrap {
         } else if self.needs_init && !is_requested {
             self.restage(&disks).unwrap_or_else(|| Decision::Wait(NEEDS_INIT.into()))
         } else {
-            self.with_disks(&disks, are_all_extended)
+            self.with_disks(&disks)
         }
     }
 
@@ -247,13 +243,11 @@ impl PendingBootstrap {
     fn is_initial_configuration(&self, greeting: &Greeting) -> bool {
         let hello = &greeting.hello;
         let start = self.start(&hello.disks);
-        let is_unchanged = match &greeting.extension {
+        let index = greeting.extension.configuration_index;
+        let is_unchanged = match self.earliest {
             // A replaced disk makes `start` later than the configuration that has added it.
-            Some(extension) if self.earliest.is_some() => {
-                extension.configuration_index == start.index
-            }
-            Some(extension) => extension.configuration_index <= start.index,
-            None => hello.term == start.term,
+            Some(_) => index == start.index,
+            None => index <= start.index,
         };
         is_unchanged
             && hello.disks.keys().eq(&self.proposal.members)
@@ -292,15 +286,14 @@ impl PendingBootstrap {
         Some(Decision::Restage(SnapshotFile(stage), start))
     }
 
-    fn with_disks(&self, disks: &Disks, are_all_extended: bool) -> Decision {
+    fn with_disks(&self, disks: &Disks) -> Decision {
         if let Some(restage) = self.restage(disks) {
             return restage;
         }
 
         match Configuration::with_lives(disks.clone()) {
             Ok(configuration) => {
-                let arguments = Bootstrap { configuration, ..self.arguments.clone() };
-                Decision::Bootstrap { arguments, are_all_extended }
+                Decision::Bootstrap(Bootstrap { configuration, ..self.arguments.clone() })
             }
             Err(error) => Decision::Wait(format!("the cluster is not bootstrapped: {error}")),
         }

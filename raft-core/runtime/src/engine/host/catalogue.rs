@@ -1,11 +1,8 @@
-//! The part of the group of all hosts in the catalogue: switching it on, and serving operators.
+//! The part of the group of all hosts in the catalogue: showing whether it has begun, and serving operators.
 
 use raft_core::Role;
 
-use super::{
-    groups::{Groups, Mode},
-    survey::Survey,
-};
+use super::{groups::Groups, survey::Survey};
 use crate::{
     engine::{catalogue::Change, group::Group},
     replicated::HOSTS_VERSION,
@@ -29,16 +26,17 @@ fn change_of(command: &CatalogueCommand) -> Option<(&str, Change)> {
     })
 }
 
-/// Returns what the entries that `main` has applied show about the catalogue.
-pub(super) fn observe_mode(main: &mut dyn Group, has_address_book: bool) -> Mode {
-    if main.cluster_version() >= HOSTS_VERSION {
-        return Mode::Stale;
-    }
+/// Returns whether the entries that `main` has applied include the start of the catalogue.
+pub(super) fn has_begun(main: &mut dyn Group) -> bool {
+    main.cluster_version() >= HOSTS_VERSION
+}
 
+/// Returns whether `main` has caught up with a cluster that was created without a catalogue.
+pub(super) fn is_missing(main: &mut dyn Group, has_address_book: bool) -> bool {
     // A new cluster raises its version before it replicates its first address book.
     let node = main.node();
     let has_caught_up = node.term_at(node.applied()) == Some(node.term());
-    if has_caught_up && has_address_book { Mode::Legacy } else { Mode::Unknown }
+    has_caught_up && has_address_book && !has_begun(main)
 }
 
 pub(super) fn on_command(
@@ -73,5 +71,5 @@ pub(super) fn on_command(
     {
         groups.submit(group_id(name), change);
     }
-    reply.unwrap_or(CommandReply::NoCatalogue)
+    reply.unwrap_or_else(|| CommandReply::NotYet("the catalogue is still being started".into()))
 }

@@ -5,11 +5,11 @@
 
 use std::mem;
 
-use raft_core::{Incarnation, LogIndex, Node, NodeId};
+use raft_core::{LogIndex, Node, NodeId};
 
 use super::{peers::Peers, record::HostRecord};
 use crate::engine::network::{
-    frame::{Greeting, RepairStage},
+    frame::{Extension, Greeting, RepairStage},
     removal::{self, Removal},
 };
 
@@ -24,21 +24,14 @@ pub(super) fn remember_claim(
     record: &mut HostRecord,
 ) {
     let disk = greeting.hello.disks.get(&node).copied();
-    let extension = greeting.extension.as_ref();
-    let granted_at = extension.map_or(LogIndex::ZERO, |extension| extension.granted_at);
+    let Extension { granted_at, first_disk, claim: join_claim, .. } = greeting.extension;
     let is_removed = disk.is_some_and(|disk| record.ends_claim(node, disk, granted_at));
-    let first_disk = extension.map_or(Incarnation(0), |extension| extension.first_disk);
 
     let members = own.configuration_in_force_ref();
     let has_id_of_another = members.is_member(node) && disk != Some(members.incarnation(node));
 
-    let is_blank =
-        extension.is_some_and(|extension| extension.configuration_index == LogIndex::ZERO);
-    let join_claim = extension.and_then(|extension| extension.claim);
-    let claim = match extension
-        .and_then(|extension| extension.damage.as_ref())
-        .map(|damage| damage.stage)
-    {
+    let is_blank = greeting.extension.configuration_index == LogIndex::ZERO;
+    let claim = match greeting.extension.damage.as_ref().map(|damage| damage.stage) {
         // An empty disk says nothing about the member with its id, whose role it may still need.
         None if has_id_of_another && is_blank => return,
         None if has_id_of_another => None,

@@ -1,6 +1,6 @@
 //! The accepted connections that are not with peers, and the limit on their number.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use raft_core::{Node, NodeId};
 
@@ -17,8 +17,8 @@ const SPARE_HANDSHAKES: usize = 16;
 pub(super) struct Clients {
     /// The connections whose handshake has not arrived, oldest first.
     handshakes: BTreeSet<ConnectionId>,
-    /// The connections of clients, and whether each knows the runtime's frames.
-    served: BTreeMap<ConnectionId, bool>,
+    /// The connections of clients.
+    served: BTreeSet<ConnectionId>,
     /// The clients that do not count against `max`.
     handles: Handles,
     max: usize,
@@ -28,7 +28,7 @@ impl Clients {
     pub(super) fn new(max: usize) -> Self {
         Self {
             handshakes: BTreeSet::new(),
-            served: BTreeMap::new(),
+            served: BTreeSet::new(),
             handles: Handles::default(),
             max,
         }
@@ -45,12 +45,7 @@ impl Clients {
     }
 
     pub(super) fn served(&self) -> impl Iterator<Item = ConnectionId> {
-        self.served.keys().copied()
-    }
-
-    /// Returns whether the client knows the runtime's frames.
-    pub(super) fn is_extended(&self, connection: ConnectionId) -> bool {
-        self.served.get(&connection) == Some(&true)
+        self.served.iter().copied()
     }
 
     /// Returns the reason why the server `me` has no room for another client.
@@ -96,7 +91,6 @@ impl Clients {
         own: &Node,
         connection: ConnectionId,
         handle_of: Option<NodeId>,
-        is_extended: bool,
     ) {
         if let Some(server) = handle_of {
             self.make_place(network, own, server);
@@ -104,8 +98,8 @@ impl Clients {
             network.set_server_handle(connection, true);
         }
 
-        network.serve(connection, is_extended);
-        self.served.insert(connection, is_extended);
+        network.serve(connection);
+        self.served.insert(connection);
     }
 
     /// If the places for `server` are taken, turns an older connection into an ordinary client, or

@@ -29,17 +29,11 @@ pub(super) fn send(
         return;
     }
 
-    let reason = match services.peers.greeting(to) {
-        None => NotCompared::Unreachable,
-        Some(greeting) if greeting.extension.is_none() => NotCompared::OlderRelease,
-        Some(_) => {
-            let origin = group.node().origin();
-            let frame = ComparisonFrame { group: origin.group, cluster: origin.cluster, message };
-            services.notify(to, &Control::Comparison(frame));
-            return;
-        }
-    };
-    if let Some(response) = message.decline(reason) {
+    if services.peers.greeting(to).is_some() {
+        let origin = group.node().origin();
+        let frame = ComparisonFrame { group: origin.group, cluster: origin.cluster, message };
+        services.notify(to, &Control::Comparison(frame));
+    } else if let Some(response) = message.decline(NotCompared::Unreachable) {
         group.on_comparison(local, to, response);
     }
 }

@@ -5,7 +5,7 @@ use std::mem;
 use raft_core::client::protocol::Hello;
 
 use super::{clients::Clients, services::Services};
-use crate::engine::network::frame::{Control, Greeting, GreetingSerial};
+use crate::engine::network::frame::{Control, Extension, Greeting, GreetingSerial};
 
 pub(super) struct Greeter {
     current: Greeting,
@@ -19,7 +19,7 @@ impl Greeter {
     pub(super) fn new(cluster: String, run: u64) -> Self {
         let hello = Hello { cluster, ..Hello::default() };
         let serial = GreetingSerial { run, number: 0 };
-        Self { current: Greeting { hello, extension: None }, serial, is_new: false }
+        Self { current: Greeting { hello, extension: Extension::default() }, serial, is_new: false }
     }
 
     pub(super) const fn current(&self) -> &Greeting {
@@ -39,12 +39,12 @@ impl Greeter {
         services: &mut Services<'_>,
     ) {
         // A greeting gets a new serial only if it differs in something else.
-        greeting.extension.get_or_insert_default().serial = Some(self.serial);
+        greeting.extension.serial = Some(self.serial);
         if greeting == self.current {
             return;
         }
         self.serial.number += 1;
-        greeting.extension.get_or_insert_default().serial = Some(self.serial);
+        greeting.extension.serial = Some(self.serial);
 
         for (node, _) in services.peers.connected() {
             services.peers.update(services.now, services.network, node, &greeting);
@@ -52,7 +52,7 @@ impl Greeter {
 
         if self.concerns_clients(&greeting) {
             let frame = Control::Greeting(greeting.clone().into()).encode();
-            for client in clients.served().filter(|client| clients.is_extended(*client)) {
+            for client in clients.served() {
                 services.network.respond(services.now, client, &frame);
             }
         }
@@ -64,10 +64,8 @@ impl Greeter {
     fn concerns_clients(&self, new: &Greeting) -> bool {
         // A client ranks books by their configuration index, so it needs a new index even if the book
         // is unchanged. For example, a server is already listed as a visitor before it is added.
-        let index = |greeting: &Greeting| Some(greeting.extension.as_ref()?.configuration_index);
-
         new.hello.book != self.current.hello.book
-            || index(new) != index(&self.current)
+            || new.extension.configuration_index != self.current.extension.configuration_index
             || new.cluster_id() != self.current.cluster_id()
     }
 }
@@ -80,10 +78,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        engine::{
-            ConnectionId, Engine, Entropy, Event, Identity, ServerSettings, Settings,
-            network::frame::{Extension, PREFACE},
-        },
+        engine::{ConnectionId, Engine, Entropy, Event, Identity, ServerSettings, Settings},
         machines::Kv,
         store::{MemoryFs, Storage, StorageOptions},
     };
@@ -94,9 +89,10 @@ mod tests {
         let cluster = Settings::default().cluster;
         let book = Book::from([(PEER, address.into())]);
         let serial = Some(GreetingSerial { run, number });
+        let limits = Settings::default().link_limits();
         Greeting {
             hello: Hello { cluster, node: Some(PEER), book, ..Hello::default() },
-            extension: Some(Extension { serial, ..Extension::default() }),
+            extension: Extension { limits, serial, ..Extension::default() },
         }
     }
 
@@ -111,7 +107,7 @@ mod tests {
         let connection = ConnectionId::Accepted(number);
         let identity = Identity::Unverified;
         engine.handle(Instant(0), Event::Accepted { connection, identity, from: "n2".into() });
-        receive(engine, number, [PREFACE, &greeting.encode()[..]].concat())
+        receive(engine, number, greeting.handshake())
     }
 
     #[test]

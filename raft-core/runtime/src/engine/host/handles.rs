@@ -23,7 +23,7 @@ pub(super) struct Handles {
 /// Returns the server whose handle is at the other end of a client connection.
 pub(super) fn server_of(theirs: &Greeting, identity: Identity) -> Option<NodeId> {
     match identity {
-        Identity::Unverified => theirs.extension.as_ref()?.handle_of,
+        Identity::Unverified => theirs.extension.handle_of,
         Identity::Node(node) => Some(node),
         Identity::Client => None,
     }

@@ -34,8 +34,7 @@ pub(super) struct Messages {
 
 impl Messages {
     pub(super) fn new(level: u8) -> Self {
-        // An entry must be sent even if it was accepted under a higher limit than this server's. A
-        // receiver of an older release then logs that the frame exceeds its limit.
+        // An entry must be sent even if it was accepted under a higher limit than this server's.
         let body_bytes_max = Settings::FRAME_BYTES_MAX;
         let limits = wire::Limits { body_bytes_max, ..wire::Limits::default() };
         Self {

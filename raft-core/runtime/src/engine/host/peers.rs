@@ -2,8 +2,7 @@
 //!
 //! Each server dials one connection to each peer. It sends votes and heartbeats on that connection,
 //! and entries and snapshots on the one that the peer has dialed. A slow link therefore cannot
-//! delay a heartbeat behind bulk data. A server that predates the runtime reads nothing on the
-//! connection that it has dialed, so everything for it uses the other one.
+//! delay a heartbeat behind bulk data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +13,7 @@ use crate::engine::{
     ConnectionId,
     network::{
         Failure, FailureKind, Network, Owner, Watchdog,
-        frame::{self, Control, Extension, Greeting},
+        frame::{Control, Extension, Greeting},
     },
 };
 
@@ -57,15 +56,10 @@ impl Peer {
         self.dialed.filter(|dialed| dialed.is_open).map(|dialed| dialed.connection)
     }
 
-    fn is_extended(&self) -> bool {
-        self.greeting.as_ref().is_some_and(|greeting| greeting.extension.is_some())
-    }
-
     fn connection(&self, lane: Lane) -> Option<ConnectionId> {
-        let accepted = if self.is_extended() { self.accepted } else { None };
         match lane {
-            Lane::Urgent => self.open_dialed().or(accepted),
-            Lane::Bulk => accepted.or(self.open_dialed()),
+            Lane::Urgent => self.open_dialed().or(self.accepted),
+            Lane::Bulk => self.accepted.or(self.open_dialed()),
         }
     }
 }
@@ -88,14 +82,9 @@ impl Peers {
         self.peers.get(&node)?.greeting.as_ref()
     }
 
-    /// Returns the runtime's part of the greeting, unless `node` is down or predates the runtime.
+    /// Returns the runtime's part of the greeting, unless `node` is down.
     pub(super) fn extension(&self, node: NodeId) -> Option<&Extension> {
-        self.greeting(node)?.extension.as_ref()
-    }
-
-    /// Returns whether `node` is connected, and runs a release that describes its types.
-    pub(super) fn states_schema(&self, node: NodeId) -> bool {
-        self.extension(node).is_some_and(|extension| !extension.schema.is_empty())
+        Some(&self.greeting(node)?.extension)
     }
 
     /// Returns the application version of `node`, if it is connected and knows the rules that a group adopts.
@@ -106,12 +95,6 @@ impl Peers {
     /// Returns the connected nodes and their greetings.
     pub(super) fn connected(&self) -> impl Iterator<Item = (NodeId, &Greeting)> {
         self.peers.iter().filter_map(|(node, peer)| Some((*node, peer.greeting.as_ref()?)))
-    }
-
-    /// Returns whether `node` has no connection, and the latest dialed one has failed. A node that
-    /// has not been tried yet may well be running.
-    pub(super) fn is_down(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.greeting.is_none() && peer.failures > 0)
     }
 
     /// Returns whether a connection with `node` has opened since `time`, as it does after a restart.
@@ -151,9 +134,8 @@ impl Peers {
         }
 
         self.peers.retain(|node, peer| {
-            // A visitor gets its replies on its own connection, unless it predates the runtime.
-            peer.is_needed =
-                needed.contains(node) || peer.accepted.is_some() && !peer.is_extended();
+            // A visitor gets its replies on its own connection.
+            peer.is_needed = needed.contains(node);
             match peer.dialed {
                 None if peer.is_needed => peer.dial_at = peer.dial_at.or(Some(now)),
                 None => peer.dial_at = None,
@@ -200,9 +182,7 @@ impl Peers {
         node: NodeId,
         greeting: &Greeting,
     ) -> bool {
-        let (Some(known), Some(extension)) = (self.greeting(node), &greeting.extension) else {
-            return false;
-        };
+        let Some(known) = self.greeting(node) else { return false };
         if let Some(is_older) = greeting.precedes(known) {
             return is_older;
         }
@@ -212,7 +192,7 @@ impl Peers {
 
         is_newly_accepted
             && is_same_disk
-            && known.has_configuration_after(extension.configuration_index)
+            && known.has_configuration_after(greeting.extension.configuration_index)
     }
 
     /// Records a completed handshake with `node`.
@@ -224,13 +204,9 @@ impl Peers {
         node: NodeId,
         greeting: Greeting,
     ) {
-        let is_extended = greeting.extension.is_some();
         let is_dialed = self.nodes.contains_key(&connection);
-        let expects_replies = is_extended || is_dialed;
-        network.watch(
-            connection,
-            Watchdog { expects_replies, acknowledges: is_extended, pings: is_extended },
-        );
+        network
+            .watch(connection, Watchdog { expects_replies: true, acknowledges: true, pings: true });
 
         if let Some(run) = greeting.run() {
             self.runs.insert(connection, run);
@@ -269,7 +245,7 @@ impl Peers {
     /// so that a new handshake replaces that greeting.
     ///
     /// The last greeting of a process can arrive after the first one of its successor, which has no
-    /// reason to repeat its own. Two runs that state no id count as the same run.
+    /// reason to repeat its own.
     pub(super) fn renew_stale_greetings(&self, network: &mut Network) {
         for (node, greeting) in self.connected() {
             let is_same_run = |connection| self.runs.get(&connection).copied() == greeting.run();
@@ -281,15 +257,6 @@ impl Peers {
                 network
                     .close(connection, Failure::new(FailureKind::Ended, "the node has restarted"));
             }
-        }
-    }
-
-    /// Records that a frame from `node` has arrived. For a server that predates the runtime, that is
-    /// the only evidence that the connection to it works.
-    pub(super) fn on_frame(&self, network: &mut Network, node: NodeId) {
-        let peer = self.peers.get(&node).filter(|peer| !peer.is_extended());
-        if let Some(connection) = peer.and_then(Peer::open_dialed) {
-            network.confirm(connection);
         }
     }
 
@@ -325,16 +292,10 @@ impl Peers {
         was_open.then_some(node)
     }
 
-    /// Sends this server's new greeting to `node`. A server that predates the runtime accepts only
-    /// the address book.
+    /// Sends this server's new greeting to `node`.
     pub(super) fn update(&self, now: Instant, network: &mut Network, node: NodeId, own: &Greeting) {
-        let Some(peer) = self.peers.get(&node) else { return };
-        let Some(connection) = peer.connection(Lane::Urgent) else { return };
-        if peer.is_extended() {
+        if let Some(connection) = self.connection(node, Lane::Urgent) {
             network.send(now, connection, &Control::Greeting(own.clone().into()).encode());
-        } else {
-            network.send(now, connection, &frame::encode_book(&own.hello.book));
-            network.confirm(connection); // No reply follows.
         }
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use raft_core::{Instant, LogPosition, Node, NodeId, Role, client::protocol::Book, rsm::Adoption};
 
-use super::{groups::Groups, peers::Peers, record::HostRecord, replica::HostedReplica};
+use super::{groups::Groups, record::HostRecord, replica::HostedReplica};
 use crate::engine::{
     catalogue::{Batch, Catalogue, Update},
     group::Group,
@@ -52,8 +52,7 @@ impl Proposals {
         record: &HostRecord,
         replicated: &Book,
     ) -> bool {
-        let is_enabled = record.replicates_addresses || !replicated.is_empty();
-        if !is_enabled || node.role() != Role::Leader || *replicated == record.addresses {
+        if node.role() != Role::Leader || *replicated == record.addresses {
             self.retry_at = None;
             return false;
         } else if self.retry_at.is_some_and(|at| now < at) {
@@ -87,13 +86,8 @@ impl Proposals {
         now: Instant,
         main: &mut HostedReplica,
         groups: Option<&Groups>,
-        peers: &Peers,
     ) -> bool {
-        let Some(groups) = groups.filter(|groups| groups.supports_catalogue()) else { return true };
-        // An older host could not follow a catalogue.
-        if !peers.connected().all(|(node, _)| peers.states_schema(node)) {
-            return true;
-        }
+        let Some(groups) = groups else { return true };
 
         // The hosts of a restored cluster must first reserve the names of their groups.
         let must_begin = groups.archive_id().is_none()

@@ -109,9 +109,8 @@ impl DamagedPeers {
     /// Records the damage that the greeting of `node` reports, and logs it if it is new.
     pub(super) fn on_greeting(&mut self, node: NodeId, greeting: &Greeting, outbox: &mut Outbox) {
         let earlier = self.peers.remove(&node);
-        let extension = greeting.extension.as_ref();
-        let damage = extension.and_then(|extension| extension.damage.clone());
-        let Some(mut damage) = damage else {
+        let extension = &greeting.extension;
+        let Some(mut damage) = extension.damage.clone() else {
             if earlier.is_some() {
                 outbox.log(Level::Info, format!("{node} is no longer damaged"));
             }
@@ -134,9 +133,9 @@ impl DamagedPeers {
         let peer = DamagedPeer {
             incarnation,
             damage,
-            granted_at: extension.map_or(LogIndex::ZERO, |extension| extension.granted_at),
-            may_enter: extension.is_some_and(|extension| extension.may_enter),
-            first_disk: extension.map_or(Incarnation(0), |extension| extension.first_disk),
+            granted_at: extension.granted_at,
+            may_enter: extension.may_enter,
+            first_disk: extension.first_disk,
             obstacle: None,
             probe,
             superseded_at: None,

@@ -29,7 +29,8 @@ const INCARNATIONS_MAX: usize = 64;
 pub(super) struct HostRecord {
     /// The addresses of the members, which a restart needs before it has applied the log.
     pub(super) addresses: Book,
-    /// Whether all members understand the log record for addresses.
+    /// Allows a leader of 0.2.0 to write the first address book. Without it, such a leader could not tell
+    /// a new cluster from one of 0.1.1.
     pub(super) replicates_addresses: bool,
     /// Whether this node has asked to join, and has not been promoted yet.
     pub(super) is_joining: bool,
@@ -39,7 +40,8 @@ pub(super) struct HostRecord {
     pub(super) repair: Option<RepairRecord>,
     /// The clusters from which this one was recovered, oldest first.
     pub(super) replaced: Vec<Replaced>,
-    /// Whether this host has been the only voter of a named group, and has no catalogue.
+    /// Whether this host has been the only voter of a named group before the cluster had a catalogue, and
+    /// has not registered its replicas since.
     pub(super) has_sole_voter: bool,
     /// The latest removal of each node that operators have removed, oldest first.
     pub(super) removals: Vec<Removal>,

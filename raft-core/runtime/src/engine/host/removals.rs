@@ -250,7 +250,7 @@ impl Removals {
         self.decide_pending(own);
 
         for (node, greeting) in peers.connected() {
-            if let Some(theirs) = greeting.pending_removals()
+            if let Some(theirs) = &greeting.extension.pending_removals
                 && own.configuration_in_force_ref().is_member(node)
             {
                 self.add_pending(own, theirs);
@@ -310,24 +310,15 @@ impl Removals {
         self.checked_at = None;
         for (node, _) in peers.connected() {
             if let Some(connection) = peers.connection(node, Lane::Urgent) {
-                self.send(now, network, peers, node, connection);
+                self.send(now, network, connection);
             }
         }
         true
     }
 
-    pub(super) fn send(
-        &self,
-        now: Instant,
-        network: &mut Network,
-        peers: &Peers,
-        to: NodeId,
-        connection: ConnectionId,
-    ) {
-        if peers.extension(to).is_some() {
-            for removals in self.known.chunks(REMOVALS_PER_FRAME) {
-                network.send(now, connection, &Control::Removed(removals.to_vec()).encode());
-            }
+    pub(super) fn send(&self, now: Instant, network: &mut Network, connection: ConnectionId) {
+        for removals in self.known.chunks(REMOVALS_PER_FRAME) {
+            network.send(now, connection, &Control::Removed(removals.to_vec()).encode());
         }
     }
 

@@ -77,8 +77,7 @@ impl Replaced {
 
 /// Returns the recovery by which the sender of `new` has replaced the cluster of `old`'s sender.
 fn replacement<'a>(new: &'a Greeting, old: &Greeting) -> Option<&'a Replaced> {
-    let replaced = &new.extension.as_ref()?.replaced;
-    replaced.iter().find(|replaced| Some(replaced.cluster) == old.cluster_id())
+    new.extension.replaced.iter().find(|replaced| Some(replaced.cluster) == old.cluster_id())
 }
 
 /// Copies the list of replaced clusters from a peer, so that later members also announce it.
@@ -86,7 +85,7 @@ pub(super) fn learn_from_peers(known: &mut Vec<Replaced>, own: ClusterId, peers:
     // An interrupted recovery can leave a record that names the node's own cluster.
     known.retain(|replaced| replaced.cluster != own);
 
-    let peers = peers.connected().filter_map(|(_, greeting)| greeting.extension.as_ref());
+    let peers = peers.connected().map(|(_, greeting)| &greeting.extension);
     for peer in peers.filter(|peer| peer.cluster == own) {
         if peer.replaced.len() > known.len() {
             known.clone_from(&peer.replaced);

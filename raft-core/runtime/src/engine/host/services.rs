@@ -48,17 +48,15 @@ impl Services<'_> {
         connection.is_some_and(|connection| self.network.send(self.now, connection, frame))
     }
 
-    /// Sends `control` to a peer, unless that peer is unreachable or predates the runtime.
+    /// Sends `control` to a peer, unless that peer is unreachable.
     pub(super) fn notify(&mut self, to: NodeId, control: &Control) {
-        if self.peers.extension(to).is_some() {
-            self.send(to, Lane::Urgent, &control.encode());
-        }
+        self.send(to, Lane::Urgent, &control.encode());
     }
 
     /// Sends the response of `group` to a client, or to this process's handle.
     pub(super) fn respond(&mut self, group: GroupId, to: Caller, mut frame: Vec<u8>) {
         let connection = match to {
-            Caller::Remote(connection) | Caller::Legacy(connection) => Some(connection),
+            Caller::Remote(connection) => Some(connection),
             Caller::Admin | Caller::Handle => None,
             Caller::Routed(connection, channel) => {
                 frame = Route { group, channel }.wrap(&frame);

@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use raft_core::{GroupId, Node, NodeId};
 
-use super::{Groups, groups::Mode, peers::Peers};
+use super::{Groups, peers::Peers};
 use crate::{
     GroupInfo, GroupPhase,
     engine::catalogue::{Catalogue, Holder, Phase, Row},
@@ -42,10 +42,6 @@ impl Survey<'_> {
         groups: &Groups,
         command: &CatalogueCommand,
     ) -> Option<String> {
-        if groups.mode() == Mode::Unknown {
-            return Some("the cluster is still being bootstrapped".into());
-        }
-
         let mut hosts = self.node.configuration_in_force_ref().members();
         if let CatalogueCommand::CheckRemoval(host) = command {
             hosts.retain(|member| member == host && self.is_running(*member));

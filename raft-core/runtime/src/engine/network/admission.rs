@@ -12,7 +12,7 @@ use std::{
 use bytes::BytesMut;
 use raft_core::{
     GroupId, Instant,
-    client::{Answer, Tag, protocol::Operate},
+    client::{Answer, protocol::Operate},
 };
 
 use super::{
@@ -66,14 +66,12 @@ impl<T> IndexMut<Kind> for ByKind<T> {
     }
 }
 
-/// Matches a response with its request.
+/// Matches a response with its request. One response ends all attempts of a call.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     group: Option<GroupId>,
     channel: u64,
     call: u64,
-    /// 0 if call ids are unique, because one response then ends all attempts of a call.
-    attempt: u32,
 }
 
 #[derive(Clone, Copy)]
@@ -130,7 +128,6 @@ pub(super) enum Room {
 
 #[derive(Default)]
 pub(super) struct Admission {
-    has_unique_calls: bool,
     windows: ByKind<Window>,
     in_flight: BTreeMap<Key, InFlight>,
     queues: BTreeMap<Option<GroupId>, Queue>,
@@ -143,10 +140,6 @@ pub(super) struct Admission {
 }
 
 impl Admission {
-    pub(super) fn new(has_unique_calls: bool) -> Self {
-        Self { has_unique_calls, ..Self::default() }
-    }
-
     pub(super) fn has_waiting(&self) -> bool {
         !self.turns.is_empty()
     }
@@ -168,7 +161,7 @@ impl Admission {
         room: Room,
         reservations: &mut Reservations,
     ) -> Option<BytesMut> {
-        let Some(request) = self.parse_request(&frame) else { return Some(frame) };
+        let Some(request) = parse_request(&frame) else { return Some(frame) };
         // The group recognises the retry of a request that it has, and may send no second response.
         if request.is_retry && self.in_flight.contains_key(&request.key) {
             return Some(frame);
@@ -301,11 +294,11 @@ impl Admission {
     pub(super) fn on_response(&mut self, frame: &[u8], reservations: &mut Reservations) {
         let (route, inner) = Route::split(frame);
         let (key, has_result) = if let Some((tag, has_result)) = frame::response_head(inner) {
-            (self.key_of_call(route, tag), has_result)
+            (key(route, tag.call.0), has_result)
         } else if let (Some(kind::OPERATED), body) = frame::split(inner)
             && let Ok(number) = postcard::from_bytes(body)
         {
-            (key(route, number, 0), true)
+            (key(route, number), true)
         } else {
             return;
         };
@@ -358,36 +351,31 @@ impl Admission {
             reservations.remove(group, queue.reserved_bytes);
         }
     }
+}
 
-    /// Returns `None` for a frame that never waits. Such a frame has a small response, and may be
-    /// urgent, like a session's keep-alive.
-    fn parse_request(&self, frame: &[u8]) -> Option<Request> {
-        let (route, inner) = Route::split(frame);
-        if let (Some(kind::OPERATE), body) = frame::split(inner) {
-            let (number, operation) = postcard::from_bytes(body).ok()?;
-            let request = Request { key: key(route, number, 0), kind: Kind::Read, is_retry: false };
-            return matches!(operation, Operate::Piece(..)).then_some(request);
-        }
+/// Returns `None` for a frame that never waits. Such a frame has a small response, and may be urgent,
+/// like a session's keep-alive.
+fn parse_request(frame: &[u8]) -> Option<Request> {
+    let (route, inner) = Route::split(frame);
+    if let (Some(kind::OPERATE), body) = frame::split(inner) {
+        let (number, operation) = postcard::from_bytes(body).ok()?;
+        let request = Request { key: key(route, number), kind: Kind::Read, is_retry: false };
+        return matches!(operation, Operate::Piece(..)).then_some(request);
+    }
 
-        let (tag, request, rest) = frame::request_head(inner)?;
-        let kind = match request {
-            variant::WRITE => {
-                let write: u32 = postcard::from_bytes(rest).ok()?;
-                if !variant::COMMANDS.contains(&write) {
-                    return None;
-                }
-                Kind::Write
+    let (tag, request, rest) = frame::request_head(inner)?;
+    let kind = match request {
+        variant::WRITE => {
+            let write: u32 = postcard::from_bytes(rest).ok()?;
+            if !variant::COMMANDS.contains(&write) {
+                return None;
             }
-            variant::CHANGE | variant::MEMBERS => return None,
-            _ => Kind::Read,
-        };
-        let is_retry = self.has_unique_calls && tag.attempt > 1;
-        Some(Request { key: self.key_of_call(route, tag), kind, is_retry })
-    }
-
-    fn key_of_call(&self, route: Option<Route>, tag: Tag) -> Key {
-        key(route, tag.call.0, if self.has_unique_calls { 0 } else { tag.attempt })
-    }
+            Kind::Write
+        }
+        variant::CHANGE | variant::MEMBERS => return None,
+        _ => Kind::Read,
+    };
+    Some(Request { key: key(route, tag.call.0), kind, is_retry: tag.attempt > 1 })
 }
 
 /// Replaces a large request for a named group with the response that makes the client repeat it.
@@ -401,16 +389,16 @@ fn shed(request: &mut BytesMut) {
     }
 }
 
-fn key(route: Option<Route>, call: u64, attempt: u32) -> Key {
+fn key(route: Option<Route>, call: u64) -> Key {
     let channel = route.map_or(0, |route| route.channel);
-    Key { group: route.map(|route| route.group), channel, call, attempt }
+    Key { group: route.map(|route| route.group), channel, call }
 }
 
 #[cfg(test)]
 mod tests {
     use raft_core::{
         LogIndex, ReadRequest,
-        client::{self, CallId, protocol::Frame},
+        client::{self, CallId, Tag, protocol::Frame},
     };
 
     use super::*;
@@ -435,7 +423,7 @@ mod tests {
 
     /// Returns a connection that has received `count` reads for group 1.
     fn with_reads(count: u64, reservations: &mut Reservations) -> Admission {
-        let mut admission = Admission::new(true);
+        let mut admission = Admission::default();
         for call in 0..count {
             let admitted = admission.offer(START, read(1, call, 1), Room::Plenty, reservations);
             assert_eq!(admitted.is_some(), call < WINDOW_FIRST as u64);
@@ -465,7 +453,7 @@ mod tests {
             assert!(admission.offer(START, read(group, 0, 1), room, reservations).is_some());
         }
 
-        let mut other = Admission::new(true);
+        let mut other = Admission::default();
         assert!(other.offer(START, read(1, 0, 1), Room::Share, reservations).is_none());
         admission.end(reservations);
         assert!(other.pop(START, Room::Share, reservations).is_some());

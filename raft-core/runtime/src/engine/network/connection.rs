@@ -3,11 +3,11 @@
 use std::{fmt, io};
 
 use bytes::{Buf, Bytes, BytesMut};
-use raft_core::Instant;
+use raft_core::{Instant, client::protocol::Hello};
 
 use super::{
     admission::Admission,
-    frame::{self, Control, Greeting, HEADER_BYTES, LinkLimits, PREFACE, kind},
+    frame::{self, Control, Greeting, HEADER_BYTES, PREFACE, kind},
     memory::Usage,
     reservations::Reservations,
     routed::ROUTE_BYTES,
@@ -31,8 +31,9 @@ const HANDSHAKE_BYTES_MAX: usize = 64 << 10;
 const TRANSFER_BYTES: usize = 4 << 10;
 /// The interval at which pending requests are considered again if nothing else happens.
 const RECHECK_NS: u64 = SECOND_NS;
-/// The link timeout that is assumed for a release that does not state it.
-const USUAL_TIMEOUT_NS: u64 = 3 * SECOND_NS;
+/// The reason to reject a `Hello` without a complete extension. Both sides report it.
+const UNSUPPORTED_RELEASE: &str = "one side runs a release before 0.2.0, which later releases do not \
+    support; upgrade that side to 0.2.0 first, or upgrade the whole cluster while it is stopped";
 
 /// The part of the engine that uses a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,6 +129,8 @@ pub(in crate::engine) enum Incoming {
 enum Phase {
     Preface,
     Handshake,
+    /// The handshake has shown a release that is too old.
+    Unsupported,
     Open,
 }
 
@@ -149,8 +152,8 @@ pub(super) struct Connection {
     pub(super) is_server_handle: bool,
     /// The memory that the network has counted for this connection.
     pub(super) counted: Usage,
-    /// The limits that the other side has stated.
-    peer_limits: Option<LinkLimits>,
+    /// The link timeout of the other side, once it has stated that.
+    peer_timeout_ns: u64,
     /// Whether the other side is a server.
     is_with_server: bool,
     /// While the transport does not read: when that began, or when something was last sent.
@@ -186,7 +189,7 @@ impl Connection {
             admission: None,
             is_server_handle: false,
             counted: Usage::default(),
-            peer_limits: None,
+            peer_timeout_ns: u64::MAX,
             is_with_server: false,
             paused_since: None,
             busy_since: None,
@@ -271,7 +274,7 @@ impl Connection {
         }
     }
 
-    /// Records that a reply has arrived on another connection.
+    /// Stops waiting for a reply to the frames that have been sent.
     pub(super) const fn confirm(&mut self) {
         self.unanswered_since = None;
     }
@@ -306,8 +309,21 @@ impl Connection {
     }
 
     /// Returns whether the input starts with a TLS alert or handshake. An alert is shorter than the preface.
-    pub(super) fn has_met_tls(&self) -> bool {
+    fn has_met_tls(&self) -> bool {
         self.phase == Phase::Preface && matches!(self.input[..], [0x15 | 0x16, 3, ..])
+    }
+
+    /// Returns the bytes that show the other side why [`Connection::next`] has failed, if there are any.
+    pub(super) fn explanation(&self) -> Option<Vec<u8>> {
+        if self.has_met_tls() {
+            // Without any reply, the other side could not tell this server from one that is down.
+            Some(PREFACE.to_vec())
+        } else if self.phase == Phase::Unsupported && self.is_accepted {
+            let rejection = Control::Rejected(UNSUPPORTED_RELEASE.into()).encode();
+            Some([PREFACE, &rejection[..]].concat())
+        } else {
+            None
+        }
     }
 
     /// Returns the next complete item of the input, if there is one.
@@ -374,12 +390,16 @@ impl Connection {
 
     /// Opens the connection, if the other side's first frame is a valid greeting.
     fn on_handshake(&mut self, kind: Option<u8>, body: &[u8]) -> Result<Incoming, Failure> {
-        let (Some(kind::HELLO), Some(greeting)) = (kind, Greeting::decode(body)) else {
+        if kind != Some(kind::HELLO) || postcard::from_bytes::<Hello>(body).is_err() {
             return Err(Failure::garbage("the other side sent no valid handshake"));
+        }
+        let Some(greeting) = Greeting::decode(body) else {
+            self.phase = Phase::Unsupported;
+            return Err(Failure::garbage(UNSUPPORTED_RELEASE));
         };
 
         self.phase = Phase::Open;
-        self.peer_limits = greeting.limits();
+        self.peer_timeout_ns = greeting.extension.limits.timeout_ns;
         self.is_with_server = greeting.hello.node.is_some();
         Ok(Incoming::Handshake(Box::new(greeting)))
     }
@@ -395,7 +415,7 @@ impl Connection {
     fn input_limit(&self, own: usize) -> usize {
         if self.phase != Phase::Open {
             HANDSHAKE_BYTES_MAX
-        } else if self.is_with_server && (self.peer_limits.is_some() || !self.is_accepted) {
+        } else if self.is_with_server {
             // A log may hold entries that a leader with any limit has accepted.
             Settings::FRAME_BYTES_MAX as usize
         } else {
@@ -477,8 +497,7 @@ impl Connection {
             return None;
         }
 
-        let peer_ns = self.peer_limits.map_or(USUAL_TIMEOUT_NS, |limits| limits.timeout_ns);
-        let shorter_ns = timeout_ns.min(peer_ns).max(super::TIMEOUT_MIN_NS);
+        let shorter_ns = timeout_ns.min(self.peer_timeout_ns).max(super::TIMEOUT_MIN_NS);
         since.map(|since| since.plus(shorter_ns / 4))
     }
 

@@ -1,14 +1,13 @@
 //! The frames that the runtime adds to the core's protocol. `docs/reference/client-protocol.md` specifies them.
 //!
-//! A side that knows these frames appends an [`Extension`] to its `Hello`, which older releases
-//! ignore. [`Control`] frames are sent only on connections where both sides have done so.
+//! Each side appends an [`Extension`] to its `Hello`, and may then send [`Control`] frames.
 
 use bytes::{Bytes, BytesMut};
 use raft_core::{
     ClusterId, GroupId, Incarnation, LogIndex, LogPosition, NodeId, Term,
     client::{
         Tag,
-        protocol::{Book, Frame, Hello, Operate, Stranger},
+        protocol::{Frame, Hello, Operate, Stranger},
     },
     rsm::Adoption,
 };
@@ -21,7 +20,7 @@ use super::{
     removal::{PendingRemovals, Removal, with_extensions},
 };
 use crate::{
-    engine::host::Replaced,
+    engine::{Settings, host::Replaced},
     request::command::{Command, CommandReply},
 };
 
@@ -30,15 +29,15 @@ pub(in crate::engine) const PREFACE: &[u8; 8] = b"raft-kv1";
 /// One byte for the kind of a frame, and four for the length of its body.
 pub(in crate::engine) const HEADER_BYTES: usize = 5;
 
-/// The zeros that stand for the fields of a greeting that older releases omit.
-const OMITTED_FIELDS: [u8; 32] = [0; 32];
-/// The variant number of [`Control::Greeting`].
+/// The zeros that stand for the last fields of a greeting or a comparison, which 0.2.0 omits.
+const OMITTED_FIELDS: [u8; 16] = [0; 16];
+/// The variant numbers of [`Control::Greeting`] and [`Control::Comparison`].
 const GREETING: u8 = 2;
+const COMPARISON: u8 = 12;
 
 /// The kind bytes of the frames that the engine inspects without the state machine's types.
 pub(in crate::engine) mod kind {
     pub(in crate::engine) const HELLO: u8 = 0;
-    pub(in crate::engine) const BOOK: u8 = 1;
     pub(in crate::engine) const RAFT: u8 = 2;
     pub(in crate::engine) const ASK: u8 = 4;
     pub(in crate::engine) const ANSWER: u8 = 5;
@@ -70,8 +69,26 @@ pub(in crate::engine) type UntypedFrame = Frame<(), (), (), ()>;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) struct Greeting {
     pub(in crate::engine) hello: Hello,
-    /// `None` if the sender predates the runtime.
-    pub(in crate::engine) extension: Option<Extension>,
+    #[serde(with = "always_some")]
+    pub(in crate::engine) extension: Extension,
+}
+
+/// Encodes a field that the protocol has as an option, but that every supported release sends.
+mod always_some {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
+
+    pub(super) fn serialize<T: Serialize, S: Serializer>(
+        value: &T,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        serializer.serialize_some(value)
+    }
+
+    pub(super) fn deserialize<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<T, D::Error> {
+        Option::deserialize(deserializer)?.ok_or_else(|| D::Error::custom("a field is absent"))
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,23 +99,23 @@ pub(in crate::engine) struct Extension {
     pub(in crate::engine) configuration_index: LogIndex,
     /// The cluster that the sender waits to bootstrap.
     pub(in crate::engine) proposal: Option<Proposal>,
-    /// Whether the cluster keeps its address book in the log.
+    /// Allows a leader of 0.2.0 to write the first address book into the log.
     pub(in crate::engine) replicates_addresses: bool,
     pub(in crate::engine) is_disk_low: bool,
     pub(in crate::engine) damage: Option<Damage>,
     /// The clusters from which the sender's cluster was recovered.
     pub(in crate::engine) replaced: Vec<Replaced>,
-    /// The encoded schema of a server's state machine. It is empty from a client or an older server.
+    /// The encoded schema of a server's state machine. It is empty from a client.
     pub(in crate::engine) schema: Bytes,
-    /// `None` if the sender's release does not state its limits.
-    pub(in crate::engine) limits: Option<LinkLimits>,
+    #[serde(with = "always_some")]
+    pub(in crate::engine) limits: LinkLimits,
     /// The server in the sender's process, if the sender is that server's handle.
     pub(in crate::engine) handle_of: Option<NodeId>,
     pub(in crate::engine) timeouts: Option<ConfiguredTimeouts>,
     /// The role for which the sender has asked in order to join, until it has that role.
     pub(in crate::engine) claim: Option<Seat>,
     pub(in crate::engine) pending_removals: Option<PendingRemovals>,
-    /// `None` from a client or an older server.
+    /// `None` from a client.
     pub(in crate::engine) serial: Option<GreetingSerial>,
     /// The index of the configuration in which the sender's repair was granted its role, or 0.
     pub(in crate::engine) granted_at: LogIndex,
@@ -119,7 +136,7 @@ pub(in crate::engine) struct GreetingSerial {
 }
 
 /// The settings of one side of a connection to which the other side adapts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) struct LinkLimits {
     pub(in crate::engine) frame_bytes_max: u32,
     pub(in crate::engine) timeout_ns: u64,
@@ -167,9 +184,9 @@ pub(in crate::engine) enum RepairStage {
 pub(in crate::engine) struct Roles {
     /// The role that the peer has claimed during an earlier repair or join, or else its listed one.
     pub(in crate::engine) former: Option<Seat>,
-    /// The role in the leader's configuration. Followers and older releases do not state it.
+    /// The role in the leader's configuration. Followers do not state it.
     pub(in crate::engine) listed: Option<Seat>,
-    /// The index of the sender's configuration, or 0 from an older release.
+    /// The index of the sender's configuration.
     pub(in crate::engine) index: LogIndex,
     /// The `first_disk` of the listed member, for a peer that has lost it, or 0 if it is unknown.
     pub(in crate::engine) first_disk: Incarnation,
@@ -200,7 +217,7 @@ pub(in crate::engine) struct Acknowledged {
     pub(in crate::engine) matched: LogIndex,
     /// The part of `matched` that is committed, so that no later leader truncates it.
     pub(in crate::engine) committed: LogIndex,
-    /// The term of the entry at `matched`, or 0 if the sender has compacted it or runs an older release.
+    /// The term of the entry at `matched`, or 0 if the sender has compacted it.
     pub(in crate::engine) matched_term: Term,
     /// The term of the entry at `committed`, or 0 likewise.
     pub(in crate::engine) committed_term: Term,
@@ -335,40 +352,27 @@ pub(in crate::engine) fn as_operation(frame: &[u8]) -> Option<(u64, Operate)> {
     }
 }
 
-/// Encodes the frame that gives an address book to a server that predates the runtime.
-pub(in crate::engine) fn encode_book(book: &Book) -> Vec<u8> {
-    encode(kind::BOOK, book)
-}
-
 impl Greeting {
-    /// Returns the id of the sender's cluster, if the sender knows and states it.
+    /// Returns the id of the sender's cluster, if the sender knows it.
     pub(in crate::engine) fn cluster_id(&self) -> Option<ClusterId> {
-        self.extension.as_ref().map(|extension| extension.cluster).filter(|id| *id != ClusterId(0))
+        Some(self.extension.cluster).filter(|id| *id != ClusterId(0))
     }
 
     /// Returns whether the sender states a configuration that is newer than the one at `index`.
     pub(in crate::engine) fn has_configuration_after(&self, index: LogIndex) -> bool {
-        self.extension.as_ref().is_some_and(|extension| extension.configuration_index > index)
+        self.extension.configuration_index > index
     }
 
     /// Returns whether this greeting is older than `other`, or `None` unless one run has numbered both.
     pub(in crate::engine) fn precedes(&self, other: &Self) -> Option<bool> {
-        let own = self.extension.as_ref()?.serial?;
-        let other = other.extension.as_ref()?.serial?;
+        let own = self.extension.serial?;
+        let other = other.extension.serial?;
         (own.run == other.run).then_some(own.number < other.number)
     }
 
-    /// Returns the id of the sender's run, unless the sender is a client or an older server.
+    /// Returns the id of the sender's run, unless the sender is a client.
     pub(in crate::engine) fn run(&self) -> Option<u64> {
-        Some(self.extension.as_ref()?.serial?.run)
-    }
-
-    pub(in crate::engine) fn pending_removals(&self) -> Option<&PendingRemovals> {
-        self.extension.as_ref()?.pending_removals.as_ref()
-    }
-
-    pub(in crate::engine) fn limits(&self) -> Option<LinkLimits> {
-        self.extension.as_ref()?.limits
+        Some(self.extension.serial?.run)
     }
 
     /// Checks that `theirs` comes from the same cluster as this greeting.
@@ -388,14 +392,22 @@ impl Greeting {
         Err(Failure::new(FailureKind::Foreign, reason))
     }
 
-    /// Encodes the greeting as the first frame of a connection.
-    pub(in crate::engine) fn encode(&self) -> Vec<u8> {
-        encode(kind::HELLO, self)
+    /// Returns the first bytes of a connection: the preface, and this greeting as a frame.
+    pub(in crate::engine) fn handshake(&self) -> Vec<u8> {
+        [PREFACE, &encode(kind::HELLO, self)[..]].concat()
     }
 
     pub(in crate::engine) fn decode(body: &[u8]) -> Option<Self> {
         postcard::from_bytes(&[body, &OMITTED_FIELDS].concat()).ok()
     }
+}
+
+/// Returns the first bytes that a process with the default settings would send if it had only `hello`
+/// to state. Tests use them to speak the protocol without an engine.
+#[must_use]
+pub fn handshake(hello: Hello) -> Vec<u8> {
+    let extension = Extension { limits: Settings::default().link_limits(), ..Extension::default() };
+    Greeting { hello, extension }.handshake()
 }
 
 impl Control {
@@ -404,32 +416,28 @@ impl Control {
     }
 
     pub(in crate::engine) fn decode(body: &[u8]) -> Option<Self> {
-        if let [GREETING, greeting @ ..] = body {
-            return Some(Self::Greeting(Greeting::decode(greeting)?.into()));
+        match body {
+            [GREETING | COMPARISON, ..] => {
+                postcard::from_bytes(&[body, &OMITTED_FIELDS].concat()).ok()
+            }
+            _ => postcard::from_bytes(body).ok(),
         }
-        postcard::from_bytes(body).ok().or_else(|| {
-            // The zeros stand for the last fields of these frames, which older releases omit.
-            let padded = postcard::from_bytes(&[body, &[0, 0, 0]].concat()).ok();
-            padded.filter(|control| {
-                matches!(
-                    control,
-                    Self::Reply(_, CommandReply::Status(_, None))
-                        | Self::Acknowledged(Acknowledged { matched_term: Term::ZERO, .. })
-                        | Self::Rebuild(_, Roles { index: LogIndex::ZERO, .. })
-                        | Self::Removed(_)
-                        | Self::Comparison(_)
-                )
-            })
-        })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use raft_core::Role;
+    use raft_core::{Role, client::protocol::Book};
 
     use super::*;
     use crate::{Health, NodeStatus};
+
+    /// The `Hello` of node 1 in the cluster `kv`, whose address is `a:1`.
+    const HELLO: &[u8] = b"\x02kv\x01\x01\x01\x01\x03a:1\x00\x00";
+    /// The extension of 0.1.2 for the cluster id 7, which ends after `replaced`.
+    const FIRST_FIELDS: &[u8] = &[1, 7, 0, 0, 0, 0, 0, 0];
+    /// The fields that 0.2.0 has added: no schema, the limits 8 and 9, and eight absent values.
+    const FIELDS_OF_0_2_0: &[u8] = &[0, 1, 8, 9, 0, 0, 0, 0, 0, 0, 0, 0];
 
     fn hello() -> Hello {
         let book = Book::from([(NodeId(1), "a:1".into())]);
@@ -437,30 +445,31 @@ mod tests {
     }
 
     #[test]
-    fn a_release_without_the_extension_reads_an_extended_hello() {
-        let extension = Extension { cluster: ClusterId(7), ..Extension::default() };
-        let greeting = Greeting { hello: hello(), extension: Some(extension) };
-        let frame = greeting.encode();
-        assert_eq!(decode_untyped(frame[..].into()), Some(Frame::Hello(hello())));
-        assert_eq!(Greeting::decode(split(&frame).1), Some(greeting));
+    fn a_greeting_is_that_of_0_2_0_with_one_more_field() {
+        let limits = LinkLimits { frame_bytes_max: 8, timeout_ns: 9 };
+        let extension = Extension { cluster: ClusterId(7), limits, ..Extension::default() };
+        let greeting = Greeting { hello: hello(), extension };
+        let older = [HELLO, FIRST_FIELDS, FIELDS_OF_0_2_0].concat();
+
+        let handshake = greeting.handshake();
+        assert_eq!(split(&handshake[PREFACE.len()..]).1, [&older[..], &[0]].concat());
+        assert_eq!(Greeting::decode(&older).as_ref(), Some(&greeting));
+
+        let update = Control::decode(&[&[GREETING], &older[..]].concat());
+        assert!(matches!(update, Some(Control::Greeting(found)) if *found == greeting));
     }
 
     #[test]
-    fn an_extension_that_ends_before_the_schema_is_read() {
-        let greeting = Greeting { hello: hello(), extension: Some(Extension::default()) };
-        let update = Control::Greeting(greeting.clone().into()).encode();
-        let body = split(&update).1;
-
-        // Each of the eleven fields from `schema` on takes one byte here.
-        let decoded = Control::decode(&body[..body.len() - 11]);
-        assert!(matches!(decoded, Some(Control::Greeting(found)) if *found == greeting));
+    fn the_greetings_of_releases_before_0_2_0_are_not_read() {
+        assert_eq!(Greeting::decode(HELLO), None);
+        assert_eq!(Greeting::decode(&[HELLO, FIRST_FIELDS].concat()), None);
     }
 
     #[test]
     fn only_the_greetings_of_one_run_are_ordered() {
         let greeting = |serial| {
             let extension = Extension { serial, ..Extension::default() };
-            Greeting { hello: hello(), extension: Some(extension) }
+            Greeting { hello: hello(), extension }
         };
         let numbered = |run, number| greeting(Some(GreetingSerial { run, number }));
 
@@ -471,40 +480,8 @@ mod tests {
     }
 
     #[test]
-    fn a_hello_without_the_extension_is_read() {
-        let frame = UntypedFrame::Hello(hello()).encode(usize::MAX).unwrap();
-        let expected = Some(Greeting { hello: hello(), extension: None });
-        assert_eq!(Greeting::decode(split(&frame).1), expected);
-        // The oldest release has neither `disks` nor `term`.
-        assert_eq!(Greeting::decode(split(&frame[..frame.len() - 2]).1), expected);
-    }
-
-    #[test]
-    fn the_reminder_of_an_older_server_is_read_without_the_terms_of_its_entries() {
-        let Some(Control::Acknowledged(reminder)) = Control::decode(&[6, 1, 2, 3, 5, 4]) else {
-            panic!("the frame is not read as a reminder")
-        };
-
-        assert_eq!((reminder.matched, reminder.matched_term), (LogIndex(5), Term::ZERO));
-        assert_eq!((reminder.committed, reminder.committed_term), (LogIndex(4), Term::ZERO));
-    }
-
-    #[test]
-    fn the_repair_notice_of_an_older_server_is_read_without_the_listed_role() {
-        let Some(Control::Rebuild(Incarnation(9), roles)) = Control::decode(&[7, 9, 1, 1, 0])
-        else {
-            panic!("the frame is not read as a notice for incarnation 9")
-        };
-
-        let expected = Roles { former: Some(Seat::VOTER), ..Roles::default() };
-        assert_eq!(roles, expected);
-    }
-
-    /// The variant numbers of `Control::Reply` and `CommandReply::Status`, around request id 7.
-    const STATUS_HEAD: [u8; 3] = [5, 7, 0];
-
-    fn status(health: Health) -> NodeStatus {
-        NodeStatus {
+    fn the_health_of_a_server_of_0_2_0_is_taken_from_the_extension_of_its_status() {
+        let status = |health| NodeStatus {
             role: Role::Follower,
             term: Term(3),
             summary: "n2".into(),
@@ -513,28 +490,13 @@ mod tests {
             version: Some(1),
             failed_entry: None,
             damage: None,
-        }
-    }
+        };
+        // The variant numbers of `Control::Reply` and `CommandReply::Status`, around request id 7.
+        let head = [5_u8, 7, 0];
+        let extension = Some(Some(Health::Diverged));
+        let body = postcard::to_vec(&(head, status(Health::Damaged), extension)).unwrap();
 
-    fn decode_reply(body: &[u8]) -> CommandReply {
-        let Some(Control::Reply(7, reply)) = Control::decode(body) else { panic!("{body:?}") };
-        reply
-    }
-
-    #[test]
-    fn an_older_client_reads_a_diverged_server_as_damaged() {
-        let frame = Control::Reply(7, CommandReply::status(status(Health::Diverged))).encode();
-        let (_, body) = split(&frame);
-
-        let older = postcard::from_bytes::<([u8; 3], NodeStatus)>(body);
-        assert_eq!(older, Ok((STATUS_HEAD, status(Health::Damaged))));
-        assert_eq!(decode_reply(body).into_status(), Some(status(Health::Diverged)));
-    }
-
-    #[test]
-    fn the_status_of_an_older_server_is_read_without_an_extension() {
-        let body = postcard::to_vec(&(STATUS_HEAD, status(Health::Damaged))).unwrap();
-        assert!(matches!(decode_reply(&body), CommandReply::Status(_, None)));
-        assert_eq!(decode_reply(&body).into_status(), Some(status(Health::Damaged)));
+        let Some(Control::Reply(7, reply)) = Control::decode(&body) else { panic!("{body:?}") };
+        assert_eq!(reply.into_status(), Some(status(Health::Diverged)));
     }
 }

@@ -21,9 +21,9 @@ use raft_core::{Instant, NodeId};
 
 pub(super) use self::connection::{Failure, FailureKind, Incoming, Owner, Watchdog};
 use self::{
-    admission::{Admission, Room},
+    admission::Room,
     connection::Connection,
-    frame::{Greeting, LinkLimits, PREFACE},
+    frame::{Greeting, LinkLimits},
     memory::{Memory, Turns},
     reservations::Reservations,
     routed::Route,
@@ -166,8 +166,10 @@ impl Network {
 
     /// Sends this side's part of the handshake.
     pub(super) fn greet(&mut self, now: Instant, id: ConnectionId, greeting: &Greeting) {
-        self.send(now, id, &[PREFACE, &greeting.encode()[..]].concat());
-        self.confirm(id); // The handshake has a timeout of its own.
+        self.send(now, id, &greeting.handshake());
+        if let Some(connection) = self.connections.get_mut(&id) {
+            connection.confirm(); // The handshake has a timeout of its own.
+        }
     }
 
     pub(super) fn watch(&mut self, id: ConnectionId, watchdog: Watchdog) {
@@ -178,25 +180,18 @@ impl Network {
     }
 
     /// Treats `id` as a client of this server, whose requests wait while there is no memory for
-    /// their responses. `is_extended` is `false` for a client that predates the runtime.
-    pub(super) fn serve(&mut self, id: ConnectionId, is_extended: bool) {
+    /// their responses.
+    pub(super) fn serve(&mut self, id: ConnectionId) {
         if let Some(connection) = self.connections.get_mut(&id) {
-            connection.admission = Some(Box::new(Admission::new(is_extended)));
+            connection.admission = Some(Box::default());
         }
-        self.watch(id, Watchdog { acknowledges: is_extended, ..Watchdog::default() });
+        self.watch(id, Watchdog { acknowledges: true, ..Watchdog::default() });
     }
 
     /// Sets whether `id` is the handle of another server, whose requests do not wait for clients.
     pub(super) fn set_server_handle(&mut self, id: ConnectionId, is_server_handle: bool) {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.is_server_handle = is_server_handle;
-        }
-    }
-
-    /// Records that the other side of `id` has replied on another connection.
-    pub(super) fn confirm(&mut self, id: ConnectionId) {
-        if let Some(connection) = self.connections.get_mut(&id) {
-            connection.confirm();
         }
     }
 
@@ -214,14 +209,14 @@ impl Network {
             let incoming = match connection.next(self.frame_bytes_max) {
                 Ok(Some(incoming)) => incoming,
                 Ok(None) => break,
-                // Without any reply, the other side could not tell this server from one that is down.
-                Err(failure) if connection.has_met_tls() => {
-                    self.send(now, id, PREFACE);
-                    self.finish(now, id, failure);
-                    return None;
-                }
                 Err(failure) => {
-                    self.close(id, failure);
+                    match connection.explanation() {
+                        Some(bytes) => {
+                            self.send(now, id, &bytes);
+                            self.finish(now, id, failure);
+                        }
+                        None => self.close(id, failure),
+                    }
                     return None;
                 }
             };

@@ -14,7 +14,7 @@ pub(in crate::engine) struct Removal {
     pub(in crate::engine) extension: RemovalExtension,
 }
 
-/// The fields of a [`Removal`] that are encoded after the whole list, where 0.1.2 ignores them.
+/// The fields of a [`Removal`] that are encoded after the whole list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) struct RemovalExtension {
     /// The index of the configuration on which the request was based, or 0 if that is unknown.
@@ -160,15 +160,11 @@ mod tests {
     }
 
     #[test]
-    fn the_extensions_follow_the_frame_of_the_previous_release() {
+    fn the_extensions_follow_the_list() {
         let frame = Control::Removed(vec![REMOVAL]).encode();
         let (_, body) = split(&frame);
-        assert_eq!(body, [9, 1, 3, 7, 5, 1, 20, 22, 10, 9]);
 
-        let old_removal = Removal { extension: RemovalExtension::default(), ..REMOVAL };
-        for (bytes, expected) in [(body, REMOVAL), (&body[..5], old_removal)] {
-            let decoded = Control::decode(bytes);
-            assert!(matches!(decoded, Some(Control::Removed(list)) if list == [expected]));
-        }
+        assert_eq!(body, [9, 1, 3, 7, 5, 1, 20, 22, 10, 9]);
+        assert!(matches!(Control::decode(body), Some(Control::Removed(list)) if list == [REMOVAL]));
     }
 }

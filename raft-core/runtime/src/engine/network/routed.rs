@@ -1,7 +1,7 @@
 //! The frames for named groups. `docs/reference/client-protocol.md` specifies them.
 
 use bytes::{Buf, Bytes, BytesMut};
-use raft_core::{ClusterId, GroupId, Incarnation, LogIndex, LogPosition, NodeId};
+use raft_core::{ClusterId, GroupId, Incarnation, LogIndex, LogPosition};
 use serde::{Deserialize, Serialize};
 
 use super::frame::{self, Acknowledged, HEADER_BYTES, Seat, kind, write_frame};
@@ -64,10 +64,10 @@ pub(in crate::engine) enum Signal {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) enum GroupSignal {
-    /// The sender's empty replica, which has this incarnation, asks whether the group exists.
+    /// The sender's empty replica, which has this incarnation, asks for the receiver's schema.
     Inquiry(Incarnation),
-    /// The response to the inquiry of the replica with this incarnation.
-    Report(Incarnation, Report),
+    /// A further response of 0.2.0 to an inquiry, which is ignored with all its fields.
+    Report,
     /// The leader, whose log ends at `last`, offers to go idle.
     Sleep { offer: u64, last: LogPosition },
     /// The follower has accepted this offer, and has stopped its timer.
@@ -108,27 +108,6 @@ pub(in crate::engine) struct Invitation {
     pub(in crate::engine) cluster: ClusterId,
     /// The member that the leader's configuration has on the applicant's host.
     pub(in crate::engine) listed: Option<(Incarnation, Seat)>,
-}
-
-/// The state of a host's replica of a group.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::engine) enum Report {
-    Nothing,
-    /// The group may exist, because the host has a replica that is not open, or uses a catalogue.
-    Unopened,
-    /// The replica is empty, and wants to create the group with these members and encoded settings.
-    Creating {
-        incarnation: Incarnation,
-        members: Vec<NodeId>,
-        settings: Bytes,
-    },
-    /// The group still has the members and the encoded settings with which it was created.
-    Initial {
-        members: Vec<(NodeId, Incarnation)>,
-        settings: Bytes,
-    },
-    /// The group exists, and has changed since its creation or has yet to send the host its data.
-    Established,
 }
 
 impl Signal {

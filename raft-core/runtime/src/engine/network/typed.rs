@@ -28,7 +28,7 @@ const READ: &[u8] = &[1];
 /// An upper bound on the size of a response without its value.
 const HEAD_BYTES_MAX: usize = 32;
 
-/// A client's statement of how it has encoded a request. Older servers ignore it.
+/// A client's statement of how it has encoded a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stamp {
     /// The id of the server's interface, against which the client has checked its own types.
@@ -105,7 +105,7 @@ pub(crate) fn encode_request<C: Serialize + DeserializeOwned, Q: Serialize + Des
             Request::Watch(watch, ref query) => {
                 write_stamped(tag, Request::Watch(watch, ()), query, stamp, out)
             }
-            // An older server ignores the number after the request.
+            // The protocol has this request as a `Close` that a number follows.
             Request::Write(Write::CloseOwn { session, acknowledged }) => {
                 let close: Request<(), ()> = Request::Write(Write::Close { session });
                 write_head(&(tag, close, acknowledged), out)
@@ -310,7 +310,7 @@ impl Delivery {
     }
 }
 
-/// Returns the frame of a rejection with the reason `newer`, for which earlier clients read `older`.
+/// Returns the frame of a rejection with the reason `newer`, for which a client of 0.2.0 reads `older`.
 pub(crate) fn encode_rejection(tag: Tag, older: Never, newer: Never) -> Vec<u8> {
     frame::encode(kind::ANSWER, &(tag, Answer::<(), ()>::Never(older), newer))
 }
@@ -378,7 +378,7 @@ mod tests {
     use crate::machines::Kv;
 
     #[test]
-    fn a_close_with_proof_is_a_plain_close_to_an_older_server() {
+    fn a_close_with_proof_is_sent_as_a_plain_close_and_a_number() {
         let tag = Tag { call: CallId(1), attempt: 1 };
         let session = SessionId(7);
         let request: RequestOf<Kv> =
@@ -389,7 +389,7 @@ mod tests {
         let (content, _) = Stamp::split(&frame[HEADER_BYTES..]);
         assert_eq!(decode_request::<Kv>(content, Syntax::Postcard), Ok(request));
 
-        let older: (Tag, RequestOf<Kv>) = postcard::from_bytes(content).unwrap();
-        assert_eq!(older, (tag, Request::Write(Write::Close { session })));
+        let sent: (Tag, RequestOf<Kv>, u64) = postcard::from_bytes(content).unwrap();
+        assert_eq!(sent, (tag, Request::Write(Write::Close { session }), u64::MAX));
     }
 }

@@ -1,4 +1,4 @@
-//! The operator's procedures for a named group in a cluster with a catalogue: adding a learner, moving
+//! The operator's procedures for a named group: adding a learner, moving
 //! a replica, and deleting the group in order to create it again. Each call is repeated until it
 //! succeeds, and a group has one procedure at a time.
 
@@ -269,7 +269,7 @@ impl<A: Application> World<'_, A> {
         let key = ((group.generation() << 8) | index) as u64;
         let word = self.fates.choose(CHOOSE_LAYOUT, key, u64::MAX);
 
-        group.layout = Layout::new(&group.name, &self.groups.pool, true, word);
+        group.layout = Layout::new(&group.name, &self.groups.pool, word);
         group.stage = Stage::Serving;
         group.committed = None;
         group.has_lost_replica = false;

@@ -220,8 +220,7 @@ impl<'a, A: Application> World<'a, A> {
         if group != 0 {
             return;
         }
-        let count = if self.groups.has_catalogue { usize::MAX } else { 1 };
-        for script in self.hosts[host].scripts.iter().take(count) {
+        for script in &self.hosts[host].scripts {
             let client = Rc::clone(caller).follow(Rc::clone(script));
             caller.tasks.spawn(Duty::Background, async move { drop(client.await) });
         }

@@ -44,10 +44,10 @@ pub(super) struct Layout {
 
 impl Layout {
     /// Places the group `name` on some of the hosts in `pool`, as the random `word` selects.
-    pub(super) fn new(name: &str, pool: &Pool, has_catalogue: bool, word: u64) -> Self {
+    pub(super) fn new(name: &str, pool: &Pool, word: u64) -> Self {
         let hosts = pool.hosts.len() as u64;
-        let last = if has_catalogue { (hosts - 1) / 2 } else { hosts };
-        let size = [hosts, hosts, 3, 3, 3, 2, 1, last][word as usize % 8].clamp(1, hosts);
+        let minority = (hosts - 1) / 2;
+        let size = [hosts, hosts, 3, 3, 3, 2, 1, minority][word as usize % 8].clamp(1, hosts);
         let positions = (0..size).map(|nth| ((word >> 8) + nth) % hosts);
         let voters: Vec<usize> = positions.map(|at| pool.hosts[at as usize]).collect();
         let ids = voters.iter().map(|host| *host as u64 + 1);

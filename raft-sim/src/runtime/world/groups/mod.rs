@@ -1,9 +1,7 @@
 //! The named groups of the profiles `groups` and `groups-corruption`, and of the theme `groups`.
 //!
-//! The servers are the hosts of a `Runtime`, whose common group replicates the catalogue. In some
-//! runs that group replicates the application instead, so that the hosts behave as they do before
-//! their version is raised. Each named group has its own ledger and its own clients, which pause
-//! long enough for it to go idle.
+//! The servers are the hosts of a `Runtime`, whose common group replicates the catalogue. Each named group
+//! has its own ledger and its own clients, which pause long enough for it to go idle.
 //!
 //! | module | job |
 //! |---|---|
@@ -50,11 +48,7 @@ use crate::{
         Application,
         ledger::{Mismatch, SharedLedger},
     },
-    schedule::{
-        Schedule,
-        plan::AxisId,
-        swarm::{ProfileId, has_named_groups},
-    },
+    schedule::{Schedule, swarm::has_named_groups},
     units::Ns,
 };
 
@@ -71,7 +65,7 @@ const GROUPS: u64 = 3;
 const ON_DISK: u64 = 2;
 /// One in this many inspections closes a replica, deletes it or makes it the leader.
 const OPERATION_ONE_IN: u64 = 16;
-/// One in this many inspections begins a longer procedure, if the hosts have a catalogue.
+/// One in this many inspections begins a longer procedure.
 const CHANGE_ONE_IN: u64 = 12;
 
 /// The named groups of a run, if it has any.
@@ -81,7 +75,6 @@ pub(super) struct Groups {
     pub(super) is_tracing: bool,
     all: Vec<Group>,
     pool: Pool,
-    pub(super) has_catalogue: bool,
     /// Whether a group may lose more replicas than it tolerates.
     may_lose_quorums: bool,
     /// Whether corruption always leaves the hosts their own quorum, whose loss ends a run early.
@@ -181,15 +174,8 @@ impl Groups {
         if !plan.profile.parse().is_ok_and(|profile| has_named_groups(profile, &plan.stratum)) {
             return Self::default();
         }
-        let has_corruption =
-            plan.profile == ProfileId::GroupsCorruption.name() || plan.is_on(AxisId::Corruption);
 
-        // Without a catalogue, corruption can make hosts create a group a second time.
         let word = schedule.key.k1 >> 32;
-        let is_forbidden =
-            schedule.plan_extension().is_ok_and(|extension| extension.without_catalogue);
-        let has_catalogue = !is_forbidden && (has_corruption || !word.is_multiple_of(8));
-
         let pool = Pool::new(plan.voters as usize);
         let group = |number: u64| {
             let name = format!("g{number}");
@@ -197,7 +183,7 @@ impl Groups {
             Group {
                 is_on_disk: number == ON_DISK,
                 ledger: SharedLedger::new::<A::Machine>(is_tracing),
-                layout: Layout::new(&name, &pool, has_catalogue, word),
+                layout: Layout::new(&name, &pool, word),
                 name,
                 stage: Stage::Serving,
                 operator_call: None,
@@ -216,8 +202,7 @@ impl Groups {
             is_tracing,
             all: (0..GROUPS).map(group).collect(),
             pool,
-            has_catalogue,
-            may_lose_quorums: has_catalogue && !(word >> 8).is_multiple_of(4),
+            may_lose_quorums: !(word >> 8).is_multiple_of(4),
             spares_hosts: !(word >> 12).is_multiple_of(8),
             ..Self::default()
         }
@@ -276,12 +261,12 @@ impl Groups {
 impl<'a, A: Application> World<'a, A> {
     /// Returns the caller on `host` whose handle takes the schedule's operations.
     pub(super) fn client(&self, host: usize) -> Option<Rc<Caller<'a, A>>> {
-        if self.groups.has_catalogue { self.group_caller(0, host) } else { self.caller(host) }
+        if self.groups.is_empty() { self.caller(host) } else { self.group_caller(0, host) }
     }
 
     /// Returns the ledger of the schedule's operations.
     pub(super) fn client_ledger(&self) -> &SharedLedger {
-        if self.groups.has_catalogue { &self.groups.all[0].ledger } else { &self.ledger }
+        self.groups.all.first().map_or(&self.ledger, |group| &group.ledger)
     }
 
     /// Returns the running replica of the group's last generation on `host`.
@@ -375,13 +360,6 @@ impl<'a, A: Application> World<'a, A> {
 
     fn inspect_group(&mut self, group: usize) {
         self.groups.all[group].ledger.lock().check_pending();
-        if !self.groups.has_catalogue {
-            for host in self.groups.all[group].layout.members() {
-                self.maintain_handle(group, host);
-            }
-            return;
-        }
-
         if self.phase != Some(Phase::Chaos) {
             self.give_up_if_lost(group);
         }
@@ -399,7 +377,7 @@ impl<'a, A: Application> World<'a, A> {
         }
 
         let word = self.fates.choose(CHOOSE_CHANGE, self.now(), u64::MAX);
-        if self.groups.has_catalogue && word.is_multiple_of(CHANGE_ONE_IN) {
+        if word.is_multiple_of(CHANGE_ONE_IN) {
             self.begin_change(word >> 8);
         }
     }

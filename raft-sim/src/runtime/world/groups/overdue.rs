@@ -36,7 +36,7 @@ impl<A: Application> World<'_, A> {
             Phase::Quiesce => self.groups.all.len(),
             // The earlier phases wait only for the clients, which use the first group unless a
             // minority is isolated.
-            _ if self.groups.has_catalogue && self.isolated.is_empty() => 1,
+            _ if !self.groups.is_empty() && self.isolated.is_empty() => 1,
             _ => 0,
         }
     }
@@ -93,7 +93,7 @@ mod tests {
     use super::{super::changes::Deletion, *};
     use crate::{oracle::RuleSet, outcome::RunOptions, runtime::sample::Sample, schedule::swarm};
 
-    /// Calls `test` with a cluster that has a catalogue and no faults, and has not run yet.
+    /// Calls `test` with a cluster that has named groups and no faults, and has not run yet.
     fn with_cluster(test: impl FnOnce(&mut World<'_, Sample>)) {
         let plan = swarm::plan("groups-corruption", 1).unwrap();
         let mut schedule = swarm::schedule(plan, 1, "runtime");
@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn the_main_group_needs_a_leader_although_no_named_group_is_awaited() {
         with_cluster(|world| {
-            world.groups.has_catalogue = false;
+            world.isolated.push(0);
             assert!(world.lacks_leader(Phase::Settle));
         });
     }
@@ -154,10 +154,6 @@ mod tests {
             assert!(world.lacks_leader(Phase::Settle));
 
             world.isolated.push(0);
-            assert!(!world.lacks_leader(Phase::Settle));
-
-            world.isolated.clear();
-            world.groups.has_catalogue = false;
             assert!(!world.lacks_leader(Phase::Settle));
         });
     }

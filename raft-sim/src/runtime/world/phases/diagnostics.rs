@@ -78,7 +78,7 @@ impl<A: Application> World<'_, A> {
                 None => write!(text, "; {} is down", server.id),
             };
         }
-        if self.groups.has_catalogue {
+        if !self.groups.is_empty() {
             let _infallible = write!(text, ". {}", self.describe_groups());
         }
         text

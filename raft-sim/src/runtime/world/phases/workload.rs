@@ -21,11 +21,11 @@ impl<A: Application> World<'_, A> {
             return;
         }
 
-        if self.groups.has_catalogue {
+        if !self.groups.is_empty() {
             self.spawn(host, Duty::Progress, |caller| async move { caller.list_groups().await });
         }
         // A majority of the hosts need not include a majority of a named group.
-        if !self.groups.has_catalogue || self.isolated.is_empty() {
+        if self.groups.is_empty() || self.isolated.is_empty() {
             self.spawn_client(host, Duty::Progress, |client| async move {
                 client.write_and_read().await
             });

@@ -54,8 +54,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
         // Upkeep reads a state of any size, which would delay heartbeats.
         let is_quick = self.apply_inline && !self.tasks.is_upkeep();
 
-        let describes = self.allows_descriptions || self.rules.is_adopted();
-        let job = move || Done::Machine(lock(&machine).run(tasks, describes));
+        let job = move || Done::Machine(lock(&machine).run(tasks));
         let work = Work::new(Queue::Machine(self.id), Some(self.id), is_quick, job);
         Some(GroupOutput::Run(work))
     }

@@ -83,8 +83,6 @@ pub(in crate::engine) struct Replica<F: Format> {
     lost_voters: LostVoters,
     schema: Arc<Schema>,
     rules: Rules,
-    allows_descriptions: bool,
-    allows_close_own: bool,
     interface: Arc<Interface>,
     /// A reusable buffer, through which the local handle's responses pass.
     scratch: Vec<u8>,
@@ -124,10 +122,6 @@ impl<F: Format + Replicated + Send> Replica<F> {
         Self {
             id,
             rules: Rules::new(server.replica_mut(), schema.to_record(frame_bytes_max as usize)),
-            allows_descriptions: machine
-                .provenance()
-                .is_some_and(|loaded| loaded.description.is_some()),
-            allows_close_own: false,
             lost_voters: LostVoters::default(),
             log_end_at_start: server.node().last(),
             server,
@@ -329,14 +323,6 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         self.schema.peer_conflict(self.rules.encoding(), stated)
     }
 
-    fn allow_descriptions(&mut self) {
-        self.allows_descriptions = true;
-    }
-
-    fn allow_close_own(&mut self) {
-        self.allows_close_own = true;
-    }
-
     fn offer_rules(&mut self, terms: Option<Adoption>) {
         self.rules.offer(terms);
     }
@@ -369,7 +355,8 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
 
     fn on_request(&mut self, now: Instant, from: Caller, frame: BytesMut) -> Result<(), Failure> {
         if let Some(tag) = frame::tag(&frame, kind::ASK) {
-            return self.on_ask(now, from, tag, frame::split(&frame).1);
+            self.on_ask(now, from, tag, frame::split(&frame).1);
+            return Ok(());
         }
         let from = Requester { caller: from, encoding: None };
         self.take(now, Fact::Said(Who::Client(from), Self::decode(frame, None)?));

@@ -15,7 +15,6 @@ use crate::{
     engine::{
         group::{Caller, GroupOutput, Requester},
         network::{
-            Failure,
             frame::Control,
             typed::{self, AnswerOf, Delivery, RequestOf, Stamp},
         },
@@ -28,29 +27,19 @@ const SCRATCH_BYTES_MAX: usize = 1 << 10;
 
 impl<F: Format + Replicated + Send> Replica<F> {
     /// Handles the body of an encoded request.
-    pub(super) fn on_ask(
-        &mut self,
-        now: Instant,
-        caller: Caller,
-        tag: Tag,
-        body: &[u8],
-    ) -> Result<(), Failure> {
+    pub(super) fn on_ask(&mut self, now: Instant, caller: Caller, tag: Tag, body: &[u8]) {
         let (content, stamp) = Stamp::split(body);
         if stamp.is_some_and(|stamp| stamp.interface != self.interface.id) {
             let response = Control::Interface(tag, self.interface.encode(self.frame_bytes_max));
             self.outputs.push_back(GroupOutput::Response(caller, response.encode()));
-            return Ok(());
+            return;
         }
 
         let from = Requester { caller, encoding: stamp.map(|stamp| stamp.encoding) };
         match typed::decode_request::<F>(content, from.encoding.unwrap_or(Syntax::Postcard)) {
             Ok(request) => self.ask(now, from, tag, request),
-            Err(never) if matches!(caller, Caller::Legacy(_)) => {
-                return Err(Failure::garbage(never));
-            }
             Err(never) => self.reject_unreadable(from, tag, typed::blame(never, content, stamp)),
         }
-        Ok(())
     }
 
     #[inline]
@@ -87,12 +76,6 @@ impl<F: Format + Replicated + Send> Replica<F> {
         {
             let election_ns = node.options().election_max_ns;
             limits.ttl_min_ns = limits.ttl_min_ns.max(election_ns.saturating_add(1));
-        }
-
-        if let Request::Write(Write::CloseOwn { session, .. }) = request
-            && !self.allows_close_own
-        {
-            request = Request::Write(Write::Close { session });
         }
 
         if let Request::Change(change) = &mut request
@@ -236,23 +219,11 @@ impl<F: Format + Replicated + Send> Replica<F> {
             return None;
         }
 
-        // An older client could not decode these reasons, and would retry until its timeout.
-        let answer = match answer {
-            Answer::Never(Never::OutOfSpace) if matches!(caller, Caller::Legacy(_)) => {
-                Answer::Never(Never::TooLarge { max: 0 })
-            }
-            Answer::Never(Never::MachineFailed(_)) if encoding.is_none() => {
-                Answer::Never(Never::Unwritable)
-            }
-            Answer::Never(never @ Never::Diverged) => {
-                let older = match encoding {
-                    Some(_) => Never::MachineFailed(never.to_string()),
-                    None => Never::Unwritable,
-                };
-                return Some(typed::encode_rejection(tag, older, never));
-            }
-            answer => answer,
-        };
+        // A client of 0.2.0 could not decode this reason, and would retry until its timeout.
+        if let Answer::Never(never @ Never::Diverged) = answer {
+            let older = Never::MachineFailed(never.to_string());
+            return Some(typed::encode_rejection(tag, older, never));
+        }
         delivery.encode_answer::<F>(tag, answer)
     }
 

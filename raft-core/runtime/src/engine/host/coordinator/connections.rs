@@ -114,8 +114,7 @@ impl Host {
 
         let Some(node) = dialed.or(theirs.hello.node) else {
             self.greeter.current().check_same_cluster(&theirs)?;
-            let is_extended = theirs.extension.is_some();
-            self.clients.serve(network, self.main.node(), connection, handle_of, is_extended);
+            self.clients.serve(network, self.main.node(), connection, handle_of);
             return Ok(());
         };
 
@@ -153,10 +152,8 @@ impl Host {
             return Ok(());
         };
 
-        if theirs.extension.is_some() {
-            let rejection = Control::Rejected(failure.to_string()).encode();
-            network.send(now, connection, &[PREFACE, &rejection[..]].concat());
-        }
+        let rejection = Control::Rejected(failure.to_string()).encode();
+        network.send(now, connection, &[PREFACE, &rejection[..]].concat());
         Err(failure)
     }
 
@@ -176,8 +173,8 @@ impl Host {
             && !self.is_repairing()
             && theirs.cluster_id().is_some()
             && self.greeter.current().check_same_cluster(theirs).is_ok()
-            && let Some((node, extension)) = dialed.zip(theirs.extension.as_ref())
-            && let Some(conflict) = self.main.group.peer_conflict(&extension.schema)
+            && let Some(node) = dialed
+            && let Some(conflict) = self.main.group.peer_conflict(&theirs.extension.schema)
         {
             let reason = format!(
                 "this server cannot join, because {node} has incompatible types: {conflict}"
@@ -221,18 +218,15 @@ impl Host {
             self.log(Level::Warn, warning);
         }
 
-        let is_extended = theirs.extension.is_some();
         self.resources.peers.on_open(now, network, connection, node, theirs);
         if let Some(groups) = &mut self.named {
             groups.on_link_changed(node);
         }
 
-        if let Some(reminder) = self.main.reminder_for(node)
-            && is_extended
-        {
+        if let Some(reminder) = self.main.reminder_for(node) {
             network.send(now, connection, &Control::Acknowledged(reminder).encode());
         }
-        self.removals.send(now, network, &self.resources.peers, node, connection);
+        self.removals.send(now, network, connection);
     }
 
     /// Handles the changed greeting of a connected peer.
@@ -251,7 +245,7 @@ impl Host {
     fn learn_from(&mut self, node: NodeId, theirs: &Greeting) {
         self.damaged.on_greeting(node, theirs, &mut self.resources.outbox);
         remember_claim(self.main.node(), node, theirs, &mut self.record);
-        if let Some(pending) = theirs.pending_removals() {
+        if let Some(pending) = &theirs.extension.pending_removals {
             self.note_own_removal(&pending.removals);
         }
 
@@ -260,9 +254,7 @@ impl Host {
             self.addresses.claim(node, address);
         }
 
-        let extension = theirs.extension.as_ref();
-        self.record.replicates_addresses |=
-            extension.is_some_and(|extension| extension.replicates_addresses);
+        self.record.replicates_addresses |= theirs.extension.replicates_addresses;
     }
 
     pub(in crate::engine) fn on_closed(

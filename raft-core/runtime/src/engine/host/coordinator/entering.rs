@@ -139,8 +139,7 @@ impl Host {
         };
 
         let mut peers = self.resources.peers.connected();
-        self.resumes_join
-            && !peers.any(|(_, theirs)| theirs.extension.is_none() || has_sent_removals(theirs))
+        self.resumes_join && !peers.any(|(_, theirs)| has_sent_removals(theirs))
     }
 
     /// Records that the leader has made this node a voter.

@@ -5,7 +5,7 @@ use raft_core::{
     Envelope, Input, Instant, NodeId,
     client::{
         Never,
-        protocol::{Frame, Operate, Operated},
+        protocol::{Operate, Operated},
     },
 };
 
@@ -15,10 +15,7 @@ use crate::{
         Access, ConnectionId, Defence, Level,
         group::Caller,
         host::{
-            access, catalogue, comparison,
-            groups::{Groups, HostTask},
-            rollback::find_loss,
-            survey::Survey,
+            access, catalogue, comparison, groups::HostTask, rollback::find_loss, survey::Survey,
         },
         network::{
             Failure, FailureKind, Incoming, Network,
@@ -110,17 +107,15 @@ impl Host {
         let is_restricted = network.access(connection) == Some(Access::Client);
 
         if is_restricted && !self.access.is_for_all(&frame, is_routed) {
-            let response = access::forbid(frame, self.clients.is_extended(connection))?;
+            let response = access::forbid(frame)?;
             network.respond(now, connection, &response);
             self.note_forbidden();
             Ok(())
         } else if is_routed {
             let Some(mut groups) = self.dispatch(now, network) else { return Ok(()) };
             groups.on_request(Some(connection), frame)
-        } else if self.clients.is_extended(connection) {
-            self.on_request(now, network, Caller::Remote(connection), frame)
         } else {
-            self.on_request(now, network, Caller::Legacy(connection), frame)
+            self.on_request(now, network, Caller::Remote(connection), frame)
         }
     }
 
@@ -160,18 +155,13 @@ impl Host {
 
     /// Returns the response to a request that the main group would answer in a misleading way.
     fn refusal_of(&self, request: &[u8]) -> Option<Vec<u8>> {
-        let (number, operation) = frame::as_operation(request)?;
-        let reason = match operation {
-            Operate::Snapshot(_) if self.groups().is_some_and(Groups::supports_catalogue) => {
-                "a backup of the hosts would contain none of their groups; upgrade this client, \
-                 which then backs up all groups"
-            }
-            // The incarnation of a stand-in is on no disk, so it must never become a member.
-            Operate::Disk(_) if self.repair.is_stand_in() => {
-                "the server's data is damaged; repeat the request once its repair has begun"
-            }
-            _ => return None,
-        };
+        // The incarnation of a stand-in is on no disk, so it must never become a member.
+        let (number, Operate::Disk(_)) = frame::as_operation(request)? else { return None };
+        if !self.repair.is_stand_in() {
+            return None;
+        }
+
+        let reason = "the server's data is damaged; repeat the request once its repair has begun";
         UntypedFrame::Operated(number, Operated::Refused(reason.into()).into())
             .encode(usize::MAX)
             .ok()
@@ -209,7 +199,7 @@ impl Host {
             }
             (Command::Init, _) => self.on_init(now),
             _ if is_held => CommandReply::Declined("this node serves no cluster yet".into()),
-            (Command::Catalogue(command), Some(groups)) if groups.supports_catalogue() => {
+            (Command::Catalogue(command), Some(groups)) => {
                 let survey = Survey { node: self.main.node(), peers: &self.resources.peers };
                 catalogue::on_command(command, groups, &survey)
             }
@@ -305,7 +295,6 @@ impl Host {
         from: NodeId,
         frame: BytesMut,
     ) -> Result<(), Failure> {
-        self.resources.peers.on_frame(network, from);
         // A node must not vote or acknowledge anything with corrupt or volatile data.
         if self.repair.is_stand_in() || self.failure.is_some() || self.is_held() {
             return Ok(());
@@ -326,10 +315,6 @@ impl Host {
                     groups.on_chunk(from, frame)?;
                 }
             }
-            (Some(kind::BOOK), _) => match frame::decode_untyped(frame) {
-                Some(Frame::Book(book)) => self.add_reported_addresses(&book),
-                _ => return Err(Failure::garbage("an address book is malformed")),
-            },
             _ => self.main.group.on_peer_frame(now, from, frame)?,
         }
         Ok(())

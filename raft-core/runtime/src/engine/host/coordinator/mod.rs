@@ -26,7 +26,7 @@ use super::{
     access::AccessControl,
     addresses::Addresses,
     bootstrap::PendingBootstrap,
-    catalogue::observe_mode,
+    catalogue,
     clients::Clients,
     configured::Configured,
     disk::{DiskDone, DiskResult},
@@ -281,14 +281,13 @@ impl Host {
             self.main.record_progress();
         }
 
-        let has_book = !self.addresses.replicated().is_empty();
         let peers = &mut self.resources.peers;
         self.meters.update(now, self.main.node());
         self.removals.close_revoked(now, network, self.main.node(), &self.clients);
         peers.dial(now, network, &self.addresses);
 
         if self.named.is_some() {
-            self.run_named(now, network, has_book);
+            self.run_named(now, network);
             self.run_main(now, network)?;
         }
 
@@ -334,18 +333,29 @@ impl Host {
         }
     }
 
-    fn run_named(&mut self, now: Instant, network: &mut Network, has_book: bool) {
-        let mode = observe_mode(self.main.group.as_mut(), has_book);
+    fn run_named(&mut self, now: Instant, network: &mut Network) {
+        let has_catalogue = catalogue::has_begun(self.main.group.as_mut());
         let had_sole_voter = self.record.has_sole_voter;
         let Some(mut groups) = self.dispatch(now, network) else { return };
 
-        let batch = groups.turn(mode);
-        self.record.has_sole_voter = groups.has_sole_voter(had_sole_voter);
-        self.needs_refresh |= self.record.has_sole_voter != had_sole_voter;
+        let batch = groups.turn(has_catalogue);
+        if had_sole_voter && groups.has_registered() {
+            self.record.has_sole_voter = false;
+            self.needs_refresh = true;
+        }
 
         if let Some(batch) = batch {
             self.propose_batch(now, batch);
         }
+    }
+
+    /// Returns whether this host of named groups must ask its cluster to start a catalogue.
+    pub(in crate::engine) fn lacks_catalogue(&mut self) -> bool {
+        let has_book = !self.addresses.replicated().is_empty();
+        self.phase == Phase::Running
+            && !self.is_held()
+            && !self.main.is_blank()
+            && catalogue::is_missing(self.main.group.as_mut(), has_book)
     }
 
     fn propose_batch(&mut self, now: Instant, batch: Batch) {

@@ -74,7 +74,6 @@ impl Host {
         self.offer_rules(&members);
         self.save_record(&members);
         self.replicate_addresses(now);
-        self.allow_descriptions(&members);
 
         let greeting = self.new_greeting(&members, network.limits());
         let services = &mut self.resources.lend(now, network);
@@ -150,19 +149,6 @@ impl Host {
         }
     }
 
-    /// Lets snapshots describe their state's type, once all `members` run a release that can read that.
-    fn allow_descriptions(&mut self, members: &[NodeId]) {
-        let me = self.node().id();
-        let can_read = |node: &NodeId| *node == me || self.resources.peers.states_schema(*node);
-
-        if !members.is_empty() && members.iter().all(can_read) {
-            self.main.group.allow_descriptions();
-            if let Some(groups) = &mut self.named {
-                groups.allow_descriptions();
-            }
-        }
-    }
-
     /// Returns the newest application version that all `members` have, if each knows the rules.
     fn version_with_rules(&self, members: &[NodeId]) -> Option<u32> {
         let mut others = members.iter().filter(|member| **member != self.node().id());
@@ -186,11 +172,7 @@ impl Host {
         let mut peers = self.resources.peers.connected().map(|(_, greeting)| greeting);
         self.record.founding = self.record.founding.or_else(|| {
             peers.find_map(|greeting| {
-                greeting
-                    .extension
-                    .as_ref()?
-                    .founding
-                    .filter(|_| greeting.cluster_id() == Some(cluster))
+                greeting.extension.founding.filter(|_| greeting.cluster_id() == Some(cluster))
             })
         });
 
@@ -224,7 +206,7 @@ impl Host {
             damage: self.repair.damage(&self.record),
             replaced: self.record.replaced.clone(),
             schema: self.main.group.stated_schema(),
-            limits: Some(limits),
+            limits,
             handle_of: None,
             timeouts: self.configured.current(self.record.timeouts),
             claim: self.record.is_joining.then_some(Seat::VOTER),
@@ -235,7 +217,7 @@ impl Host {
             first_disk: self.record.first_disk.unwrap_or_default(),
             founding: self.record.founding,
         };
-        Greeting { hello, extension: Some(extension) }
+        Greeting { hello, extension }
     }
 
     /// On the leader, proposes the members' addresses if the replicated book differs from them.
@@ -249,8 +231,7 @@ impl Host {
         // The raise precedes the first book in the log, so only a new cluster has no book.
         let is_new = replicated.is_empty();
         let groups = self.named.as_deref();
-        let peers = &self.resources.peers;
-        if !is_new || self.proposals.propose_initial_version(now, main, groups, peers) {
+        if !is_new || self.proposals.propose_initial_version(now, main, groups) {
             self.proposals.propose_addresses(
                 now,
                 main.group.as_mut(),
@@ -303,8 +284,8 @@ impl Host {
                 self.note(Defence::BootstrapAbandoned);
                 self.log(Level::Warn, line);
             }
-            Decision::Bootstrap { arguments, are_all_extended } => {
-                self.create_cluster(now, arguments, are_all_extended)?;
+            Decision::Bootstrap(arguments) => {
+                self.create_cluster(now, arguments)?;
             }
         }
 
@@ -323,8 +304,8 @@ impl Host {
         };
 
         match decision {
-            Some(Decision::Bootstrap { arguments, are_all_extended }) => {
-                let created = self.create_cluster(now, arguments, are_all_extended);
+            Some(Decision::Bootstrap(arguments)) => {
+                let created = self.create_cluster(now, arguments);
                 self.bootstrap = None;
                 self.needs_refresh = true;
                 if let Err(error) = created {
@@ -348,12 +329,7 @@ impl Host {
         }
     }
 
-    fn create_cluster(
-        &mut self,
-        now: Instant,
-        arguments: Bootstrap,
-        are_all_extended: bool,
-    ) -> Result<()> {
+    fn create_cluster(&mut self, now: Instant, arguments: Bootstrap) -> Result<()> {
         let is_restored = arguments.digest != 0;
         let is_automatic = self.bootstrap.as_ref().is_some_and(|pending| !pending.needs_init);
         let failed = |error| Error::Halted(format!("cannot bootstrap the cluster: {error}"));
@@ -361,7 +337,7 @@ impl Host {
         self.proposals.on_bootstrapped();
 
         if self.main.bootstrap(now, arguments).map_err(failed)? {
-            self.record.replicates_addresses |= are_all_extended;
+            self.record.replicates_addresses = true;
             self.record.founding =
                 version.map(|version| founding(version, is_restored, self.raises_restored));
             if is_automatic && !is_restored {

@@ -55,7 +55,7 @@ impl Host {
 
         let mut services = self.resources.lend(now, network);
         let mut greeting = self.greeter.current().clone();
-        greeting.extension.get_or_insert_default().damage =
+        greeting.extension.damage =
             Some(Damage { description: describe(&damage), stage: RepairStage::Stopping });
         self.greeter.publish(greeting, &self.clients, &mut services);
         services.outbox.run(services.disk.mark_damaged(Arc::clone(&damage)));

@@ -413,9 +413,7 @@ impl EntryRepair {
 }
 
 fn send(to: NodeId, frame: EntriesFrame, services: &mut Services<'_>) {
-    if services.peers.extension(to).is_some() {
-        services.send(to, Lane::Bulk, &Control::Entries(frame).encode());
-    }
+    services.send(to, Lane::Bulk, &Control::Entries(frame).encode());
 }
 
 fn covered_index(node: &Node) -> LogIndex {
@@ -430,7 +428,7 @@ fn has_entry(node: &Node, position: LogPosition) -> bool {
     position_at(node, position.index) == Some(position)
 }
 
-/// Returns whether the leader runs 0.2.0 or an earlier release, which ignores requests for entries.
+/// Returns whether the leader runs 0.2.0, which ignores requests for entries.
 fn has_older_leader(node: &Node, services: &Services<'_>) -> bool {
     let peers = services.peers;
     let leader = node.leader_hint().filter(|leader| peers.greeting(*leader).is_some());

@@ -14,7 +14,6 @@ use super::{
     Groups, Io,
     log::{Done, Finished},
     member::Member,
-    registrar::Mode,
     table::Table,
 };
 use crate::{
@@ -29,7 +28,7 @@ use crate::{
         network::{
             Failure,
             frame::{self, Acknowledged, Control, Seat, UntypedFrame, kind},
-            routed::{GroupSignal, Report, Route, Signal},
+            routed::{GroupSignal, Route, Signal},
         },
     },
     request::command::{Command, CommandReply},
@@ -115,12 +114,12 @@ impl Groups {
 impl Dispatch<'_> {
     /// Follows the catalogue, and runs the replicas that have work. On the leader of the hosts, returns
     /// the batch that it is to propose.
-    pub(in crate::engine::host) fn turn(&mut self, observed: Mode) -> Option<Batch> {
+    pub(in crate::engine::host) fn turn(&mut self, has_catalogue: bool) -> Option<Batch> {
         let Self { table, io } = self;
         let was_removed = io.shared.is_removed;
         io.shared.is_removed = io.is_removed_from_hosts();
 
-        let mut news = io.shared.registrar.catch_up(io.hosts.id(), observed);
+        let mut news = io.shared.registrar.catch_up(io.hosts.id(), has_catalogue);
         news.concerns_all |= io.shared.is_removed != was_removed;
         table.on_catalogue_news(news, io);
 
@@ -128,19 +127,9 @@ impl Dispatch<'_> {
         io.send_batch()
     }
 
-    /// Returns whether this host has been the only voter of a group that no catalogue lists, given
-    /// what the host has `recorded` so far.
-    pub(in crate::engine::host) fn has_sole_voter(&self, recorded: bool) -> bool {
-        let Io { shared, hosts, .. } = &self.io;
-        match shared.registrar.mode {
-            Mode::Legacy => recorded || shared.has_sole_voter,
-            Mode::Current
-                if shared.registrar.read(|catalogue| catalogue.has_registered(hosts.id())) =>
-            {
-                false
-            }
-            _ => recorded,
-        }
+    /// Returns whether the catalogue is known to list all replicas of this host.
+    pub(in crate::engine::host) fn has_registered(&self) -> bool {
+        self.io.shared.registrar.knows_rows_of(self.io.hosts.id())
     }
 
     pub(in crate::engine::host) fn on_saved(&mut self, saved: Saved) {
@@ -368,17 +357,16 @@ impl Table {
         io: &mut Io<'_>,
     ) -> Option<HostTask> {
         let Some(member) = self.touch_member(id) else {
-            self.respond_without_replica(from, id, &signal, io);
+            if let GroupSignal::Sleep { offer, .. } = signal {
+                io.signal(from, id, GroupSignal::Absent(offer));
+            }
             return None;
         };
 
         match signal {
-            GroupSignal::Inquiry(theirs) => {
-                member.state_schema(from, io);
-                member.on_inquiry(from, theirs, io);
-            }
+            GroupSignal::Inquiry(_) => member.state_schema(from, io),
             GroupSignal::Schema(theirs, cluster) => member.on_schema(from, &theirs, cluster),
-            GroupSignal::Report(asker, report) => member.on_report(from, asker, report),
+            GroupSignal::Report => {}
             GroupSignal::Sleep { offer, last } => member.on_sleep(from, epoch, offer, last, io),
             GroupSignal::Asleep(offer) => member.on_response(from, epoch, offer, true),
             GroupSignal::Absent(offer) => member.on_response(from, epoch, offer, false),
@@ -411,25 +399,5 @@ impl Table {
             }
         }
         None
-    }
-
-    fn respond_without_replica(
-        &self,
-        to: NodeId,
-        id: GroupId,
-        signal: &GroupSignal,
-        io: &mut Io<'_>,
-    ) {
-        // A host that has not applied the raise of the version yet must create nothing on its own.
-        let may_exist = self.stored.contains_key(&id) || io.shared.registrar.has_catalogue();
-        let response = match *signal {
-            GroupSignal::Inquiry(theirs) if may_exist => {
-                GroupSignal::Report(theirs, Report::Unopened)
-            }
-            GroupSignal::Inquiry(theirs) => GroupSignal::Report(theirs, Report::Nothing),
-            GroupSignal::Sleep { offer, .. } => GroupSignal::Absent(offer),
-            _ => return,
-        };
-        io.signal(to, id, response);
     }
 }

@@ -71,7 +71,6 @@ impl Member {
             return;
         }
 
-        // Earlier releases know only the request for a vote.
         let request = match seat {
             Seat::VOTER => GroupSignal::Join(incarnation),
             seat => GroupSignal::Claim(incarnation, seat),
@@ -106,7 +105,7 @@ impl Member {
         let me = io.hosts.id();
         let incarnation = self.replica.incarnation();
         let registrar = &mut io.shared.registrar;
-        if matches!(registrar.mode, Mode::Unknown | Mode::Stale) {
+        if registrar.mode != Mode::Current {
             return;
         }
 
@@ -183,7 +182,6 @@ impl Member {
 
             let is_in_row = holder.is_some_and(|holder| holder.may_be(incarnation));
             match registrar.mode {
-                Mode::Legacy => true,
                 Mode::Unknown | Mode::Stale => is_member,
                 Mode::Current => is_member || is_in_row || !catalogue.is_complete(),
             }

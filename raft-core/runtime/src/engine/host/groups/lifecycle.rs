@@ -377,7 +377,7 @@ impl Table {
         let may_be_lost = self.lost.contains_key(&id)
             || self.lost_former.contains(&id)
             || self.invited.contains_key(&id)
-            || matches!(mode, Mode::Unknown | Mode::Stale);
+            || mode != Mode::Current;
         if !(is_here || may_be_lost) || self.colliding_name(name).is_some() {
             complete(reply, Ok(()));
             return;

@@ -14,7 +14,6 @@ use super::{
     log::Done,
     record::Record,
     recovered::Progress,
-    registrar::Mode,
     rows::given_up,
     table::Table,
 };
@@ -49,12 +48,7 @@ impl Io<'_> {
 
 impl Table {
     pub(super) fn start_loading(&mut self, io: &mut Io<'_>) {
-        let registrar = &io.shared.registrar;
-        let knows_rows = match registrar.mode {
-            Mode::Legacy => true,
-            Mode::Unknown | Mode::Stale => false,
-            Mode::Current => registrar.read(|catalogue| catalogue.has_registered(io.hosts.id())),
-        };
+        let knows_rows = io.shared.registrar.knows_rows_of(io.hosts.id());
         if knows_rows {
             self.to_load.extend(mem::take(&mut self.to_load_later));
         }
@@ -86,11 +80,11 @@ impl Table {
         let Some(entry) = queued else { return false };
 
         let name = entry.name();
-        let registrar = &io.shared.registrar;
-        let is_accepted = recovered.check_complete(name).and_then(|()| match registrar.mode {
-            Mode::Legacy => Ok(true),
-            _ if !knows_rows => Ok(false),
-            _ => recovered.is_accepted(name, io.hosts.id(), registrar.row(id).as_ref()),
+        let is_accepted = recovered.check_complete(name).and_then(|()| {
+            if !knows_rows {
+                return Ok(false);
+            }
+            recovered.is_accepted(name, io.hosts.id(), io.shared.registrar.row(id).as_ref())
         });
 
         match is_accepted {

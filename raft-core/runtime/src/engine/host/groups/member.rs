@@ -126,15 +126,8 @@ impl Member {
         let now = self.replica.clock(io.now);
         self.replica.group.set_out_of_space(io.disk.is_low());
         self.share_retention(io.now, io.shared.open_count.saturating_sub(1));
-        if io.shared.allows_descriptions {
-            self.replica.group.allow_descriptions();
-        }
         let existing = io.shared.hosts_have_rules.then_some(Adoption::EXISTING);
         self.replica.group.offer_rules(self.founding.or(existing));
-        // A cluster with a catalogue has no hosts of earlier releases.
-        if io.shared.registrar.has_catalogue() {
-            self.replica.group.allow_close_own();
-        }
         if self.replica.comparison_deadline().is_some_and(|at| at <= io.now) {
             self.on_activity(io);
         }
@@ -263,8 +256,6 @@ impl Member {
                 io.log(level, &self.config.name, &line);
             }
             Notice::Changed => {
-                let voters = node.configuration_in_force_ref().voters();
-                io.shared.has_sole_voter |= voters == [node.id()];
                 self.must_check_row = true;
                 self.record_difference(io);
             }

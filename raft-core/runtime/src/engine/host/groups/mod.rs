@@ -13,7 +13,6 @@
 //! | `learners` | recognising a replica that was removed while it joined |
 //! | `removal` | stopping the replicas of a host that has been removed |
 //! | `restore` | the groups of a restored archive, until they have been created |
-//! | `inquiry` | the creation of a group in a cluster without a catalogue |
 //! | `idle`, `liveness`, `wakes` | stopping and restarting the timers of groups with nothing to do |
 //! | `timekeeping` | waking idle leaders in turn, so that their logs record replicated time |
 //! | `crowding` | sending and expecting fewer heartbeats while many groups are awake |
@@ -29,7 +28,6 @@ mod dormant;
 mod entrance;
 mod frames;
 mod idle;
-mod inquiry;
 mod joining;
 mod learners;
 mod lifecycle;
@@ -59,20 +57,17 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 pub(crate) use self::dormant::NewReplica;
+pub(super) use self::frames::{Dispatch, HostState, HostTask};
 use self::{
     comparison::Comparisons,
     liveness::Liveness,
     log::Clearing,
     record::{FinalRecord, Stored},
-    registrar::Registrar,
+    registrar::{Mode, Registrar},
     restore::Restore,
     table::Table,
     timekeeping::Timekeeping,
     wakes::Wakes,
-};
-pub(super) use self::{
-    frames::{Dispatch, HostState, HostTask},
-    registrar::Mode,
 };
 #[cfg(feature = "io")]
 pub(crate) use self::{
@@ -136,14 +131,10 @@ struct Shared {
     open_count: u32,
     idle_count: u64,
     crowded_above: u64,
-    /// Whether this host has been the only voter of a group since its start.
-    has_sole_voter: bool,
     /// Whether this host has set corrupt data aside, which may have held the only copy of a group.
     is_repaired: bool,
     /// Whether this host has known at the start of the turn that its cluster has removed it.
     is_removed: bool,
-    /// Whether all hosts can read a snapshot that describes its state's type.
-    allows_descriptions: bool,
     /// Whether the group of the hosts has adopted the rules, which shows that every host knows them.
     hosts_have_rules: bool,
     configured: ConfiguredForGroups,
@@ -265,7 +256,7 @@ impl Groups {
         settings: &Settings,
         server: &ServerSettings,
         storage: &mut Storage,
-        catalogue: Option<SharedCatalogue>,
+        catalogue: SharedCatalogue,
         mut random: ChaCha8Rng,
         unix_ms: u64,
     ) -> Result<Self> {
@@ -282,9 +273,7 @@ impl Groups {
             open_count: 0,
             idle_count: 0,
             crowded_above: server.crowded_above,
-            has_sole_voter: false,
             is_removed: false,
-            allows_descriptions: false,
             hosts_have_rules: false,
             is_repaired: storage.has_damaged_files()?,
             configured: ConfiguredForGroups::new(server),
@@ -304,10 +293,6 @@ impl Groups {
     pub(super) fn forget_stored(&mut self) {
         self.table.stored.clear();
         self.shared.is_repaired = true;
-    }
-
-    pub(super) const fn allow_descriptions(&mut self) {
-        self.shared.allows_descriptions = true;
     }
 
     pub(super) const fn on_hosts_have_rules(&mut self) {
@@ -331,15 +316,7 @@ impl Groups {
         ids.filter_map(|id| Some(self.table.member(id)?.replica.group.as_ref()))
     }
 
-    pub(super) const fn mode(&self) -> Mode {
-        self.shared.registrar.mode
-    }
-
-    pub(super) const fn supports_catalogue(&self) -> bool {
-        self.shared.registrar.supports_catalogue
-    }
-
-    /// Calls `read` if the cluster has a catalogue.
+    /// Calls `read` if this host has applied the start of the catalogue.
     pub(super) fn read_catalogue<T>(&self, read: impl FnOnce(&Catalogue) -> T) -> Option<T> {
         let registrar = &self.shared.registrar;
         registrar.has_catalogue().then(|| registrar.read(read))

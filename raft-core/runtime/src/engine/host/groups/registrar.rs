@@ -10,14 +10,11 @@ use crate::engine::catalogue::{Batch, Catalogue, Change, Row, SharedCatalogue};
 /// The size at which a batch takes no further changes, unless the cluster's limits are lower.
 const BATCH_BYTES_MAX: u64 = 64 << 10;
 
-/// Whether the cluster has a catalogue.
+/// The state of this host's copy of the catalogue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::engine::host) enum Mode {
-    /// This host has not caught up with the group of all hosts since its start.
+pub(super) enum Mode {
+    /// This host has not applied the entry that starts the catalogue.
     Unknown,
-    /// The hosts replicate no catalogue, for example because an earlier release has created the cluster
-    /// and its version has not been raised.
-    Legacy,
     /// The catalogue is in use, but this host's copy may be older than the host's start.
     Stale,
     /// This host's copy includes all changes that were committed before the host's start.
@@ -70,8 +67,6 @@ struct Registration {
 
 pub(super) struct Registrar {
     catalogue: SharedCatalogue,
-    /// Whether the group of all hosts can replicate a catalogue.
-    pub(super) supports_catalogue: bool,
     pub(super) mode: Mode,
     queued: BTreeMap<(GroupId, Topic), Change>,
     pending: Option<PendingBatch>,
@@ -89,12 +84,10 @@ pub(super) struct News {
 }
 
 impl Registrar {
-    /// Without a catalogue, the group of all hosts replicates something else.
-    pub(super) fn new(catalogue: Option<SharedCatalogue>) -> Self {
+    pub(super) fn new(catalogue: SharedCatalogue) -> Self {
         Self {
-            mode: if catalogue.is_some() { Mode::Unknown } else { Mode::Legacy },
-            supports_catalogue: catalogue.is_some(),
-            catalogue: catalogue.unwrap_or_default(),
+            catalogue,
+            mode: Mode::Unknown,
             queued: BTreeMap::new(),
             pending: None,
             registration: Registration::default(),
@@ -103,11 +96,16 @@ impl Registrar {
 
     /// Forgets everything, because the host is about to replay the log of the hosts from its start.
     pub(super) fn start_over(&mut self) {
-        *self = Self::new(self.supports_catalogue.then(|| self.catalogue.clone()));
+        *self = Self::new(self.catalogue.clone());
     }
 
     pub(super) const fn has_catalogue(&self) -> bool {
         matches!(self.mode, Mode::Stale | Mode::Current)
+    }
+
+    /// Returns whether this host's copy is current, and lists all replicas of `host`.
+    pub(super) fn knows_rows_of(&self, host: NodeId) -> bool {
+        self.mode == Mode::Current && self.read(|catalogue| catalogue.has_registered(host))
     }
 
     pub(super) fn read<T>(&self, read: impl FnOnce(&Catalogue) -> T) -> T {
@@ -144,17 +142,14 @@ impl Registrar {
             || self.in_flight(id).any(|change| Topic::of(change) == Topic::Departure)
     }
 
-    /// Takes in the entries that have been applied. `observed` is the mode that they show.
-    pub(super) fn catch_up(&mut self, me: NodeId, observed: Mode) -> News {
+    /// Takes in the entries that have been applied, which may show that the cluster `has_catalogue`.
+    pub(super) fn catch_up(&mut self, me: NodeId, has_catalogue: bool) -> News {
         let earlier = self.mode;
-        // The version of an application in place of the catalogue means nothing here.
-        if self.supports_catalogue && observed != Mode::Unknown && !self.has_catalogue() {
-            self.mode = observed;
-        }
         let mut news = News::default();
-        if !self.has_catalogue() {
-            news.concerns_all = self.mode != earlier;
-            return news;
+        match earlier {
+            Mode::Unknown if has_catalogue => self.mode = Mode::Stale,
+            Mode::Unknown => return news,
+            Mode::Stale | Mode::Current => {}
         }
 
         let latest = self.read(|catalogue| catalogue.latest_batch(me));

@@ -18,10 +18,6 @@ impl Rounds {
         self.next_at
     }
 
-    pub(super) const fn has_begun(&self) -> bool {
-        self.count > 0
-    }
-
     /// Begins a round if one is due, and returns whether it did.
     pub(super) fn begin(&mut self, now: Instant, options: &Options) -> bool {
         if now < self.next_at {

@@ -76,8 +76,7 @@ impl Table {
         self.to_load_later.insert(id);
 
         let registrar = &mut io.shared.registrar;
-        if registrar.mode == Mode::Current
-            && registrar.read(|catalogue| catalogue.has_registered(io.hosts.id()))
+        if registrar.knows_rows_of(io.hosts.id())
             && !registrar.is_departing(id)
             && let Some(change) = registrar.row(id).and_then(|row| recovered.change_for(&row))
         {

@@ -88,7 +88,7 @@ impl Member {
     }
 
     /// Bootstraps the group with these initial members, and with the data of `seed` if there is one.
-    pub(in crate::engine::host::groups) fn create(
+    pub(super) fn create(
         &mut self,
         members: Vec<(NodeId, Incarnation)>,
         seed: Option<Seed>,

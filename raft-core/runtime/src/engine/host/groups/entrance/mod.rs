@@ -15,8 +15,8 @@ mod invitation;
 use raft_core::{ClusterId, Envelope, Instant, Lifecycle, Message, Node, NodeId};
 
 use super::{
-    Io, inquiry::Inquiry, joining::Joining, member::Member, registrar::Mode, restore::Restaging,
-    rounds::Rounds, types::Verdicts,
+    Io, joining::Joining, member::Member, registrar::Mode, restore::Restaging, rounds::Rounds,
+    types::Verdicts,
 };
 use crate::{
     Error, GroupConfig, Result,
@@ -40,11 +40,6 @@ pub(super) enum Entrance {
     /// The replica is empty, and accepts messages of this cluster id. It then claims the role, if any.
     Admitted(ClusterId, Option<Joining>),
     Joining(Joining),
-    /// Without a catalogue: the replica waits for an operator, and has not compared its types with
-    /// those of a member yet.
-    Waiting,
-    /// Without a catalogue: the replica asks the other hosts whether the group exists.
-    Inquiring(Inquiry),
     /// The replica must not become a member, and stops with this error.
     Barred(Box<Error>),
 }
@@ -59,8 +54,6 @@ pub(super) struct Application {
     pub(super) verdicts: Verdicts,
     /// The latest request for a vote or pre-vote that the replica could not accept yet.
     early_request: Option<Envelope>,
-    /// Whether the replica has asked to join before a restart.
-    was_joining: bool,
     /// Whether the replica is an initial member that cannot bootstrap. The first leader may need its vote.
     may_vote: bool,
 }
@@ -78,8 +71,7 @@ impl Entrance {
     /// `claim` is the role that the replica has claimed and not got before it was closed.
     pub(super) fn new(node: &Node, config: &GroupConfig, claim: Option<Seat>) -> Self {
         if node.configuration_in_force_ref().is_blank() {
-            let was_joining = claim.is_some();
-            return Self::Outside(Box::new(Application { was_joining, ..Application::default() }));
+            return Self::Outside(Box::default());
         }
 
         // The replica may have received its predecessor's data before it has asked to join.
@@ -94,7 +86,6 @@ impl Entrance {
     pub(super) fn deadline(&self) -> Option<Instant> {
         match self {
             Self::Outside(application) => application.rounds.as_ref().map(Rounds::next_at),
-            Self::Inquiring(inquiry) => Some(inquiry.rounds.next_at()),
             _ => self.joining().map(|joining| joining.ask_at),
         }
     }
@@ -122,13 +113,9 @@ impl Member {
     }
 
     pub(super) fn advance_entrance(&mut self, io: &mut Io<'_>) -> Result<()> {
-        self.follow_mode(io.shared.registrar.mode);
-        match &self.entrance {
-            Entrance::Outside(_) if io.shared.registrar.has_catalogue() => {
-                self.advance_application(io)?
-            }
-            Entrance::Inquiring(_) => self.inquire(io)?,
-            _ => {}
+        self.follow_data();
+        if matches!(self.entrance, Entrance::Outside(_)) && io.shared.registrar.has_catalogue() {
+            self.advance_application(io)?;
         }
 
         if let Entrance::Barred(error) = &self.entrance {
@@ -140,31 +127,19 @@ impl Member {
         Ok(())
     }
 
-    /// Moves the replica to the entrance that fits its data and the cluster's `mode`.
-    fn follow_mode(&mut self, mode: Mode) {
+    /// Moves the replica to the entrance that fits its data.
+    fn follow_data(&mut self) {
         let is_blank = self.replica.is_blank();
-        self.entrance = match (&mut self.entrance, mode) {
-            (Entrance::Admitted(_, joining), _) if !is_blank => {
+        self.entrance = match &mut self.entrance {
+            Entrance::Admitted(_, joining) if !is_blank => {
                 joining.take().map_or(Entrance::Done, Entrance::Joining)
             }
-            // Without a catalogue, a leader also sends data to a replica that it takes for a lost one.
-            (Entrance::Inquiring(_), _) if !is_blank => {
-                Entrance::Joining(Joining::new(Seat::VOTER))
-            }
-            (Entrance::Outside(application), Mode::Legacy) => match self.config.start {
-                Start::Wait => Entrance::Waiting,
-                Start::Bootstrap if !application.was_joining => {
-                    Entrance::Inquiring(Inquiry::default())
-                }
-                _ => Entrance::Joining(Joining::new(Seat::VOTER)),
-            },
-            (Entrance::Outside(_) | Entrance::Admitted(..) | Entrance::Barred(_), _) => return,
-            (_, Mode::Stale | Mode::Current) if is_blank => Entrance::Outside(Box::default()),
+            Entrance::Done | Entrance::Joining(_) if is_blank => Entrance::Outside(Box::default()),
             _ => return,
         };
     }
 
-    /// Takes the next step of a replica that is outside, in a cluster with a catalogue.
+    /// Takes the next step of a replica that is outside.
     fn advance_application(&mut self, io: &mut Io<'_>) -> Result<()> {
         if self.restaging != Restaging::Idle {
             self.pause_application();
@@ -272,11 +247,11 @@ impl Member {
     /// Returns whether the replica may accept parts of a snapshot.
     pub(super) fn admits_data(&self) -> bool {
         match self.entrance {
-            Entrance::Outside(_) | Entrance::Waiting | Entrance::Barred(_) => false,
+            Entrance::Outside(_) | Entrance::Barred(_) => false,
             // Until a message of the leader has set the cluster id, the node would also accept a delayed
             // snapshot of a deleted group.
             Entrance::Admitted(cluster, _) => self.replica.node().origin().cluster == cluster,
-            Entrance::Done | Entrance::Joining(_) | Entrance::Inquiring(_) => true,
+            Entrance::Done | Entrance::Joining(_) => true,
         }
     }
 
@@ -292,15 +267,8 @@ impl Member {
                 }
                 application.early_request = Some(envelope.clone());
             }
-            // After a vote, the replica could no longer bootstrap.
-            (Entrance::Inquiring(_), Message::PreVote(_) | Message::RequestVote(_)) => {
-                return false;
-            }
             (Entrance::Outside(application), _) if application.invitation.is_none() => {
                 io.signal(envelope.from, self.id, GroupSignal::Application(incarnation));
-            }
-            (Entrance::Waiting, _) => {
-                io.signal(envelope.from, self.id, GroupSignal::Inquiry(incarnation));
             }
             (Entrance::Admitted(cluster, _), _) => return envelope.cluster == *cluster,
             _ => {}
