@@ -11,8 +11,8 @@ use raft_core::{
 };
 
 use super::{
-    entry_repair,
     read_ahead::{Read, ReadResult},
+    repair::corrupt_entries,
     saves::{Save, Saved},
 };
 use crate::{
@@ -41,7 +41,7 @@ pub(super) enum DiskDone {
     Read(ReadResult),
     /// The store has verified a part of the log, and knows these entries to be corrupt.
     Scrubbed(Vec<CorruptEntries>),
-    Entries(entry_repair::Done),
+    Entries(corrupt_entries::Done),
     Checked {
         has_room: bool,
         /// The progress in a group's snapshot, or its corrupt file.

@@ -9,14 +9,12 @@ use raft_core::{
 };
 
 use super::{
-    comparison,
+    connections::peers::{Lane, Peers},
     disk::Disk,
-    health::status_of,
-    peers::{Lane, Peers},
+    monitoring::{comparison, replica_health::status_of, slow_leader::Slowness},
     read_ahead::{Read, ReadAhead, ReadResult},
-    rollback::Reminders,
+    repair::lost_writes::Reminders,
     services::Services,
-    slowness::Slowness,
 };
 use crate::{
     Result,

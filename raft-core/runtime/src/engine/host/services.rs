@@ -3,10 +3,12 @@
 use raft_core::{GroupId, Instant, NodeId};
 
 use super::{
+    connections::{
+        peers::{Lane, Peers},
+        raft_messages::Messages,
+    },
     disk::Disk,
-    messages::Messages,
     outbox::Outbox,
-    peers::{Lane, Peers},
 };
 use crate::engine::{
     group::Caller,

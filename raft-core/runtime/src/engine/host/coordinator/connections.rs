@@ -8,9 +8,12 @@ use crate::{
     engine::{
         Access, ConnectionId, Defence, Identity, Level,
         host::{
-            admission::{Admission, may_be},
-            claims::remember_claim,
-            handles, replaced, rival,
+            connections::{
+                handshake_checks::{Admission, may_be},
+                reserved_places,
+            },
+            lifecycle::{replaced_clusters, second_cluster},
+            repair::claimed_roles::remember_claim,
         },
         network::{
             Closed, Failure, FailureKind, Network,
@@ -96,7 +99,9 @@ impl Host {
     ) -> Result<(), Failure> {
         self.clients.on_handshake(connection);
         let handle_of = match network.identity(connection) {
-            Some(identity) if theirs.hello.node.is_none() => handles::server_of(&theirs, identity),
+            Some(identity) if theirs.hello.node.is_none() => {
+                reserved_places::server_of(&theirs, identity)
+            }
             _ => None,
         };
 
@@ -110,7 +115,7 @@ impl Host {
             self.answer_handshake(now, network, connection, &theirs, handle_of.is_some())?;
             self.stop_if_accident(now, network, connection, &theirs);
         }
-        replaced::check_peer(self.greeter.current(), &theirs)?;
+        replaced_clusters::check_peer(self.greeter.current(), &theirs)?;
 
         let Some(node) = dialed.or(theirs.hello.node) else {
             self.greeter.current().check_same_cluster(&theirs)?;
@@ -160,7 +165,8 @@ impl Host {
     fn stop_if_replaced(&mut self, network: &Network, connection: ConnectionId, theirs: &Greeting) {
         let log_end = (!self.repair.is_stand_in()).then(|| self.node().last().index);
         if theirs.hello.node.is_some_and(|node| may_be(node, network, connection))
-            && let Some(error) = replaced::reason_to_stop(self.greeter.current(), theirs, log_end)
+            && let Some(error) =
+                replaced_clusters::reason_to_stop(self.greeter.current(), theirs, log_end)
         {
             self.note(Defence::ClusterReplaced);
             self.failure.get_or_insert(error);
@@ -193,12 +199,13 @@ impl Host {
         let own = self.greeter.current();
         if self.record.may_be_accident
             && self.failure.is_none()
-            && let Some(rival) = rival::find(self.node(), own, theirs, self.repair.unix_ms(now))
+            && let Some(rival) =
+                second_cluster::find(self.node(), own, theirs, self.repair.unix_ms(now))
             && may_be(rival, network, connection)
         {
             self.note(Defence::SecondCluster);
             self.record.rival = Some(rival);
-            self.failure = Some(rival::reason_to_stop(self.node().id(), rival));
+            self.failure = Some(second_cluster::reason_to_stop(self.node().id(), rival));
         }
     }
 

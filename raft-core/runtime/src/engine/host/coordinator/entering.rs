@@ -7,7 +7,10 @@ use raft_core::{Incarnation, Instant, LogIndex, Membership, client::protocol::Bo
 use super::Host;
 use crate::engine::{
     Level,
-    host::{Finding, join_check::JoinCheck, record::RepairRecord},
+    host::{
+        Finding,
+        lifecycle::{host_record::RepairRecord, join_check::JoinCheck},
+    },
     network::{Network, frame::Greeting, removal::Removal},
 };
 

@@ -15,7 +15,10 @@ use crate::{
         Access, ConnectionId, Defence, Level,
         group::Caller,
         host::{
-            access, catalogue, comparison, groups::HostTask, rollback::find_loss, survey::Survey,
+            connections::access_control,
+            groups::{HostTask, catalogue_commands, catalogue_reports::Survey},
+            monitoring::comparison,
+            repair::lost_writes::find_loss,
         },
         network::{
             Failure, FailureKind, Incoming, Network,
@@ -107,7 +110,7 @@ impl Host {
         let is_restricted = network.access(connection) == Some(Access::Client);
 
         if is_restricted && !self.access.is_for_all(&frame, is_routed) {
-            let response = access::forbid(frame)?;
+            let response = access_control::forbid(frame)?;
             network.respond(now, connection, &response);
             self.note_forbidden();
             Ok(())
@@ -177,7 +180,7 @@ impl Host {
         let Control::Command(number, command) = control else { return };
         let is_restricted = network.access(connection) == Some(Access::Client);
 
-        let reply = if is_restricted && !access::is_public(&command) {
+        let reply = if is_restricted && !access_control::is_public(&command) {
             self.note_forbidden();
             CommandReply::Declined(Never::Forbidden.to_string())
         } else {
@@ -201,7 +204,7 @@ impl Host {
             _ if is_held => CommandReply::Declined("this node serves no cluster yet".into()),
             (Command::Catalogue(command), Some(groups)) => {
                 let survey = Survey { node: self.main.node(), peers: &self.resources.peers };
-                catalogue::on_command(command, groups, &survey)
+                catalogue_commands::on_command(command, groups, &survey)
             }
             _ => self.main.on_command(now, command, self.resources.disk.is_low()),
         }

@@ -23,27 +23,20 @@ mod start;
 use raft_core::{GroupId, Incarnation, Instant, Node, Term, driver::SnapshotFile};
 
 use super::{
-    access::AccessControl,
-    addresses::Addresses,
-    bootstrap::PendingBootstrap,
-    catalogue,
-    clients::Clients,
-    configured::Configured,
+    connections::{
+        access_control::AccessControl, addresses::Addresses, clients::Clients, greeting::Greeter,
+        isolation::Isolation,
+    },
     disk::{DiskDone, DiskResult},
-    entry_repair::EntryRepair,
-    greeter::Greeter,
-    groups::{Dispatch, Groups, HostState},
-    isolation::Isolation,
-    join_check::JoinCheck,
-    leadership::LeadershipEvents,
-    metrics::Meters,
-    proposals::Proposals,
-    rebuild::DamagedPeers,
-    record::HostRecord,
-    removals::Removals,
-    repair::Repair,
+    groups::{Dispatch, Groups, HostState, catalogue_commands},
+    lifecycle::{
+        bootstrap::PendingBootstrap, configured_settings::Configured, host_record::HostRecord,
+        join_check::JoinCheck, leader_proposals::Proposals, leadership_events::LeadershipEvents,
+        removals::Removals,
+    },
+    monitoring::{metrics::Meters, server_status::Report},
+    repair::{corrupt_entries::EntryRepair, damaged_peers::DamagedPeers, damaged_server::Repair},
     replica::{EntryRequest, HostedReplica, Notice},
-    report::Report,
     saves::{Save, Saved},
     services::Resources,
 };
@@ -334,7 +327,7 @@ impl Host {
     }
 
     fn run_named(&mut self, now: Instant, network: &mut Network) {
-        let has_catalogue = catalogue::has_begun(self.main.group.as_mut());
+        let has_catalogue = catalogue_commands::has_begun(self.main.group.as_mut());
         let had_sole_voter = self.record.has_sole_voter;
         let Some(mut groups) = self.dispatch(now, network) else { return };
 
@@ -355,7 +348,7 @@ impl Host {
         self.phase == Phase::Running
             && !self.is_held()
             && !self.main.is_blank()
-            && catalogue::is_missing(self.main.group.as_mut(), has_book)
+            && catalogue_commands::is_missing(self.main.group.as_mut(), has_book)
     }
 
     fn propose_batch(&mut self, now: Instant, batch: Batch) {

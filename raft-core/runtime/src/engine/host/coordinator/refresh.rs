@@ -14,10 +14,12 @@ use crate::{
     engine::{
         Defence, Level,
         host::{
-            bootstrap::{Decision, PendingBootstrap},
-            claims,
-            proposals::founding,
-            replaced,
+            lifecycle::{
+                bootstrap::{Decision, PendingBootstrap},
+                leader_proposals::founding,
+                replaced_clusters,
+            },
+            repair::claimed_roles,
             services::Resources,
         },
         network::{
@@ -105,7 +107,7 @@ impl Host {
         self.removals.update_pending(own, peers);
         self.record.pending_removals = self.removals.pending().cloned();
         if self.removals.exchange(now, network, own, peers) {
-            claims::record_removals(own, self.removals.known(), peers, &mut self.record);
+            claimed_roles::record_removals(own, self.removals.known(), peers, &mut self.record);
         }
     }
 
@@ -114,7 +116,11 @@ impl Host {
         let Resources { peers, outbox, .. } = &mut self.resources;
         let main = self.main.group.as_mut();
 
-        replaced::learn_from_peers(&mut self.record.replaced, main.node().origin().cluster, peers);
+        replaced_clusters::learn_from_peers(
+            &mut self.record.replaced,
+            main.node().origin().cluster,
+            peers,
+        );
         self.configured.compare(now, main, peers, &mut self.record.timeouts, outbox);
     }
 

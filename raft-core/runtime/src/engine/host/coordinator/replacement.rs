@@ -1,4 +1,4 @@
-//! Exchanging the replicas of a host for the steps of its repair, which `repair.rs` describes.
+//! Exchanging the replicas of a host for the steps of its repair, which `repair/damaged_server.rs` describes.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::{
         Defence, Level,
         group::Group,
         host::{
-            record::HostRecord,
-            repair::{Notice, describe},
+            lifecycle::host_record::HostRecord,
+            repair::damaged_server::{Notice, describe},
             services::Resources,
         },
         network::{

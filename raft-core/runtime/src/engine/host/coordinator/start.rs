@@ -17,24 +17,23 @@ use crate::{
         Defence, Level, ServerSettings, Settings, Start,
         group::{Group, Replica, Requester, capture_initial, check_loaded},
         host::{
-            access::AccessControl,
-            addresses::Addresses,
-            bootstrap::PendingBootstrap,
-            clients::Clients,
-            configured::Configured,
+            connections::{
+                access_control::AccessControl, addresses::Addresses, clients::Clients,
+                greeting::Greeter, raft_messages::Messages,
+            },
             disk::Disk,
-            entry_repair::EntryRepair,
-            greeter::Greeter,
             groups::Groups,
-            join_check::JoinCheck,
-            messages::Messages,
-            metrics::Meters,
-            proposals::Proposals,
-            record::HostRecord,
-            removals::Removals,
-            repair::{Repair, blank_disk},
+            lifecycle::{
+                bootstrap::PendingBootstrap, configured_settings::Configured,
+                host_record::HostRecord, join_check::JoinCheck, leader_proposals::Proposals,
+                removals::Removals, second_cluster,
+            },
+            monitoring::metrics::Meters,
+            repair::{
+                corrupt_entries::EntryRepair,
+                damaged_server::{Repair, blank_disk},
+            },
             replica::HostedReplica,
-            rival,
             services::Resources,
         },
         loopback::Loopback,
@@ -301,7 +300,7 @@ impl Startup {
 
         match startup.record.rival.take() {
             Some(rival) if startup.record.may_be_accident => {
-                Err(rival::reason_to_stop(own.id, rival))
+                Err(second_cluster::reason_to_stop(own.id, rival))
             }
             _ => Ok(startup),
         }

@@ -22,8 +22,8 @@ use crate::{
         catalogue::Batch,
         group::Caller,
         host::{
-            read_ahead::ReadResult, replica::HostedReplica, rollback::find_loss, saves::Saved,
-            services::Services,
+            read_ahead::ReadResult, repair::lost_writes::find_loss, replica::HostedReplica,
+            saves::Saved, services::Services,
         },
         network::{
             Failure,

@@ -1,5 +1,5 @@
 //! How a replica claims its role in an existing group. It repeats its request until it has the role,
-//! and the leader takes the next step of `seats.rs` for each request.
+//! and the leader takes the next step of `lifecycle/role_assignment.rs` for each request.
 
 use raft_core::{Incarnation, Instant, NodeId, Role};
 
@@ -12,7 +12,7 @@ use super::{
 use crate::engine::{
     Defence, Level,
     catalogue::Change,
-    host::seats::{Claim, Probe, prepare_seat},
+    host::lifecycle::role_assignment::{Claim, Probe, prepare_seat},
     network::{frame::Seat, routed::GroupSignal},
 };
 

@@ -23,7 +23,7 @@ use crate::{
         catalogue::Change,
         client::ReplicaNews,
         group::{Conflict, FinalStateJob, Group},
-        host::{leadership::LeadershipEvents, saves::Saved},
+        host::{lifecycle::leadership_events::LeadershipEvents, saves::Saved},
     },
     request::{
         call::{Reply, complete},

@@ -20,7 +20,7 @@ use super::{
 use crate::{
     Result,
     boundary::contain,
-    engine::{Level, Queue, host::repair::blank_disk},
+    engine::{Level, Queue, host::repair::damaged_server::blank_disk},
     error::loading_panicked,
     store::BlankState,
 };

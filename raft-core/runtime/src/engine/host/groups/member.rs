@@ -16,9 +16,9 @@ use crate::{
         client::ReplicaNews,
         group::Group,
         host::{
-            health::is_starting_behind,
+            lifecycle::role_assignment::Probe,
+            monitoring::replica_health::is_starting_behind,
             replica::{HostedReplica, Notice},
-            seats::Probe,
         },
         network::routed::GroupSignal,
     },

@@ -8,6 +8,7 @@
 //! | `record` | the engine's durable data about a replica |
 //! | `recovered`, `stopped` | a replica that has been recovered from a lost majority |
 //! | `registrar`, `rows` | reading the catalogue, and keeping it in agreement with the replicas |
+//! | `catalogue_commands`, `catalogue_reports` | an operator's requests about all groups |
 //! | `entrance`, `joining`, `rounds` | how an empty replica creates its group, or is added to it |
 //! | `types` | comparing the types of an empty replica with those of the others |
 //! | `learners` | recognising a replica that was removed while it joined |
@@ -22,6 +23,8 @@
 //!
 //! A turn visits only the replicas that have an event or an expired timer.
 
+pub(super) mod catalogue_commands;
+pub(super) mod catalogue_reports;
 mod comparison;
 mod crowding;
 mod dormant;
@@ -75,13 +78,15 @@ pub(crate) use self::{
     stopped::GroupRecord,
 };
 use super::{
-    configured::ConfiguredForGroups,
+    connections::{
+        peers::{Lane, Peers},
+        raft_messages::Messages,
+    },
     disk::Disk,
-    messages::Messages,
+    groups::catalogue_reports::list_names,
+    lifecycle::configured_settings::ConfiguredForGroups,
     outbox::Outbox,
-    peers::{Lane, Peers},
     services::Services,
-    survey::list_names,
 };
 use crate::{
     GroupStatus, Result,

@@ -10,7 +10,7 @@ use crate::{
     Error, Result,
     engine::{
         catalogue::{Change, History, Row},
-        host::replaced::Replaced,
+        host::lifecycle::replaced_clusters::Replaced,
     },
 };
 

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     Result,
-    engine::{catalogue::History, host::replaced::Replaced},
+    engine::{catalogue::History, host::lifecycle::replaced_clusters::Replaced},
     store::{RecordedTypes, Update},
 };
 

@@ -12,7 +12,7 @@ use crate::{
         catalogue::{Change, Phase, Plan, Row},
         host::{
             groups::{Io, member::Member, types::Verdicts},
-            proposals::founding,
+            lifecycle::leader_proposals::founding,
         },
     },
     schema,

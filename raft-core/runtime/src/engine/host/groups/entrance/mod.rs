@@ -23,7 +23,7 @@ use crate::{
     engine::{
         Defence, Level, Start,
         catalogue::{Phase, Row},
-        host::restored::start_position,
+        host::lifecycle::restored_position::start_position,
         network::{
             frame::Seat,
             routed::{GroupSignal, Invitation},
