@@ -8,9 +8,12 @@ use crate::{
     engine::{
         Access, ConnectionId, Defence, Identity, Level,
         host::{
-            admission::{Admission, may_be},
-            claims::remember_claim,
-            handles, replaced, rival,
+            connections::{
+                handshake_checks::{Admission, may_be},
+                reserved_places,
+            },
+            lifecycle::{replaced_clusters, second_cluster},
+            repair::claimed_roles::remember_claim,
         },
         network::{
             Closed, Failure, FailureKind, Network,
@@ -96,7 +99,9 @@ impl Host {
     ) -> Result<(), Failure> {
         self.clients.on_handshake(connection);
         let handle_of = match network.identity(connection) {
-            Some(identity) if theirs.hello.node.is_none() => handles::server_of(&theirs, identity),
+            Some(identity) if theirs.hello.node.is_none() => {
+                reserved_places::server_of(&theirs, identity)
+            }
             _ => None,
         };
 
@@ -110,12 +115,11 @@ impl Host {
             self.answer_handshake(now, network, connection, &theirs, handle_of.is_some())?;
             self.stop_if_accident(now, network, connection, &theirs);
         }
-        replaced::check_peer(self.greeter.current(), &theirs)?;
+        replaced_clusters::check_peer(self.greeter.current(), &theirs)?;
 
         let Some(node) = dialed.or(theirs.hello.node) else {
             self.greeter.current().check_same_cluster(&theirs)?;
-            let is_extended = theirs.extension.is_some();
-            self.clients.serve(network, self.main.node(), connection, handle_of, is_extended);
+            self.clients.serve(network, self.main.node(), connection, handle_of);
             return Ok(());
         };
 
@@ -153,17 +157,16 @@ impl Host {
             return Ok(());
         };
 
-        if theirs.extension.is_some() {
-            let rejection = Control::Rejected(failure.to_string()).encode();
-            network.send(now, connection, &[PREFACE, &rejection[..]].concat());
-        }
+        let rejection = Control::Rejected(failure.to_string()).encode();
+        network.send(now, connection, &[PREFACE, &rejection[..]].concat());
         Err(failure)
     }
 
     fn stop_if_replaced(&mut self, network: &Network, connection: ConnectionId, theirs: &Greeting) {
         let log_end = (!self.repair.is_stand_in()).then(|| self.node().last().index);
         if theirs.hello.node.is_some_and(|node| may_be(node, network, connection))
-            && let Some(error) = replaced::reason_to_stop(self.greeter.current(), theirs, log_end)
+            && let Some(error) =
+                replaced_clusters::reason_to_stop(self.greeter.current(), theirs, log_end)
         {
             self.note(Defence::ClusterReplaced);
             self.failure.get_or_insert(error);
@@ -176,8 +179,8 @@ impl Host {
             && !self.is_repairing()
             && theirs.cluster_id().is_some()
             && self.greeter.current().check_same_cluster(theirs).is_ok()
-            && let Some((node, extension)) = dialed.zip(theirs.extension.as_ref())
-            && let Some(conflict) = self.main.group.peer_conflict(&extension.schema)
+            && let Some(node) = dialed
+            && let Some(conflict) = self.main.group.peer_conflict(&theirs.extension.schema)
         {
             let reason = format!(
                 "this server cannot join, because {node} has incompatible types: {conflict}"
@@ -196,12 +199,13 @@ impl Host {
         let own = self.greeter.current();
         if self.record.may_be_accident
             && self.failure.is_none()
-            && let Some(rival) = rival::find(self.node(), own, theirs, self.repair.unix_ms(now))
+            && let Some(rival) =
+                second_cluster::find(self.node(), own, theirs, self.repair.unix_ms(now))
             && may_be(rival, network, connection)
         {
             self.note(Defence::SecondCluster);
             self.record.rival = Some(rival);
-            self.failure = Some(rival::reason_to_stop(self.node().id(), rival));
+            self.failure = Some(second_cluster::reason_to_stop(self.node().id(), rival));
         }
     }
 
@@ -221,18 +225,15 @@ impl Host {
             self.log(Level::Warn, warning);
         }
 
-        let is_extended = theirs.extension.is_some();
         self.resources.peers.on_open(now, network, connection, node, theirs);
         if let Some(groups) = &mut self.named {
             groups.on_link_changed(node);
         }
 
-        if let Some(reminder) = self.main.reminder_for(node)
-            && is_extended
-        {
+        if let Some(reminder) = self.main.reminder_for(node) {
             network.send(now, connection, &Control::Acknowledged(reminder).encode());
         }
-        self.removals.send(now, network, &self.resources.peers, node, connection);
+        self.removals.send(now, network, connection);
     }
 
     /// Handles the changed greeting of a connected peer.
@@ -251,7 +252,7 @@ impl Host {
     fn learn_from(&mut self, node: NodeId, theirs: &Greeting) {
         self.damaged.on_greeting(node, theirs, &mut self.resources.outbox);
         remember_claim(self.main.node(), node, theirs, &mut self.record);
-        if let Some(pending) = theirs.pending_removals() {
+        if let Some(pending) = &theirs.extension.pending_removals {
             self.note_own_removal(&pending.removals);
         }
 
@@ -260,9 +261,7 @@ impl Host {
             self.addresses.claim(node, address);
         }
 
-        let extension = theirs.extension.as_ref();
-        self.record.replicates_addresses |=
-            extension.is_some_and(|extension| extension.replicates_addresses);
+        self.record.replicates_addresses |= theirs.extension.replicates_addresses;
     }
 
     pub(in crate::engine) fn on_closed(

@@ -7,7 +7,10 @@ use raft_core::{Incarnation, Instant, LogIndex, Membership, client::protocol::Bo
 use super::Host;
 use crate::engine::{
     Level,
-    host::{Finding, join_check::JoinCheck, record::RepairRecord},
+    host::{
+        Finding,
+        lifecycle::{host_record::RepairRecord, join_check::JoinCheck},
+    },
     network::{Network, frame::Greeting, removal::Removal},
 };
 
@@ -139,8 +142,7 @@ impl Host {
         };
 
         let mut peers = self.resources.peers.connected();
-        self.resumes_join
-            && !peers.any(|(_, theirs)| theirs.extension.is_none() || has_sent_removals(theirs))
+        self.resumes_join && !peers.any(|(_, theirs)| has_sent_removals(theirs))
     }
 
     /// Records that the leader has made this node a voter.

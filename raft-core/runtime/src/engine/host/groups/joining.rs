@@ -1,5 +1,5 @@
 //! How a replica claims its role in an existing group. It repeats its request until it has the role,
-//! and the leader takes the next step of `seats.rs` for each request.
+//! and the leader takes the next step of `lifecycle/role_assignment.rs` for each request.
 
 use raft_core::{Incarnation, Instant, NodeId, Role};
 
@@ -12,7 +12,7 @@ use super::{
 use crate::engine::{
     Defence, Level,
     catalogue::Change,
-    host::seats::{Claim, Probe, prepare_seat},
+    host::lifecycle::role_assignment::{Claim, Probe, prepare_seat},
     network::{frame::Seat, routed::GroupSignal},
 };
 
@@ -71,7 +71,6 @@ impl Member {
             return;
         }
 
-        // Earlier releases know only the request for a vote.
         let request = match seat {
             Seat::VOTER => GroupSignal::Join(incarnation),
             seat => GroupSignal::Claim(incarnation, seat),
@@ -106,7 +105,7 @@ impl Member {
         let me = io.hosts.id();
         let incarnation = self.replica.incarnation();
         let registrar = &mut io.shared.registrar;
-        if matches!(registrar.mode, Mode::Unknown | Mode::Stale) {
+        if registrar.mode != Mode::Current {
             return;
         }
 
@@ -183,7 +182,6 @@ impl Member {
 
             let is_in_row = holder.is_some_and(|holder| holder.may_be(incarnation));
             match registrar.mode {
-                Mode::Legacy => true,
                 Mode::Unknown | Mode::Stale => is_member,
                 Mode::Current => is_member || is_in_row || !catalogue.is_complete(),
             }

@@ -16,9 +16,9 @@ use crate::{
         client::ReplicaNews,
         group::Group,
         host::{
-            health::is_starting_behind,
+            lifecycle::role_assignment::Probe,
+            monitoring::replica_health::is_starting_behind,
             replica::{HostedReplica, Notice},
-            seats::Probe,
         },
         network::routed::GroupSignal,
     },
@@ -126,15 +126,8 @@ impl Member {
         let now = self.replica.clock(io.now);
         self.replica.group.set_out_of_space(io.disk.is_low());
         self.share_retention(io.shared.open_count.saturating_sub(1));
-        if io.shared.allows_descriptions {
-            self.replica.group.allow_descriptions();
-        }
         let existing = io.shared.hosts_have_rules.then_some(Adoption::EXISTING);
         self.replica.group.offer_rules(self.founding.or(existing));
-        // A cluster with a catalogue has no hosts of earlier releases.
-        if io.shared.registrar.has_catalogue() {
-            self.replica.group.allow_close_own();
-        }
         if self.replica.comparison_deadline().is_some_and(|at| at <= io.now) {
             self.on_activity(io);
         }
@@ -252,8 +245,6 @@ impl Member {
                 io.log(level, &self.config.name, &line);
             }
             Notice::Changed => {
-                let voters = node.configuration_in_force_ref().voters();
-                io.shared.has_sole_voter |= voters == [node.id()];
                 self.must_check_row = true;
                 self.record_difference(io);
             }

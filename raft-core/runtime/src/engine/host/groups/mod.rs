@@ -8,12 +8,12 @@
 //! | `record` | the engine's durable data about a replica |
 //! | `recovered`, `stopped` | a replica that has been recovered from a lost majority |
 //! | `registrar`, `rows` | reading the catalogue, and keeping it in agreement with the replicas |
+//! | `catalogue_commands`, `catalogue_reports` | an operator's requests about all groups |
 //! | `entrance`, `joining`, `rounds` | how an empty replica creates its group, or is added to it |
 //! | `types` | comparing the types of an empty replica with those of the others |
 //! | `learners` | recognising a replica that was removed while it joined |
 //! | `removal` | stopping the replicas of a host that has been removed |
 //! | `restore` | the groups of a restored archive, until they have been created |
-//! | `inquiry` | the creation of a group in a cluster without a catalogue |
 //! | `idle`, `liveness`, `wakes` | stopping and restarting the timers of groups with nothing to do |
 //! | `timekeeping` | waking idle leaders in turn, so that their logs record replicated time |
 //! | `crowding` | sending and expecting fewer heartbeats while many groups are awake |
@@ -23,13 +23,14 @@
 //!
 //! A turn visits only the replicas that have an event or an expired timer.
 
+pub(super) mod catalogue_commands;
+pub(super) mod catalogue_reports;
 mod comparison;
 mod crowding;
 mod dormant;
 mod entrance;
 mod frames;
 mod idle;
-mod inquiry;
 mod joining;
 mod learners;
 mod lifecycle;
@@ -59,20 +60,17 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 pub(crate) use self::dormant::NewReplica;
+pub(super) use self::frames::{Dispatch, HostState, HostTask};
 use self::{
     comparison::Comparisons,
     liveness::Liveness,
     log::Clearing,
     record::{FinalRecord, Stored},
-    registrar::Registrar,
+    registrar::{Mode, Registrar},
     restore::Restore,
     table::Table,
     timekeeping::Timekeeping,
     wakes::Wakes,
-};
-pub(super) use self::{
-    frames::{Dispatch, HostState, HostTask},
-    registrar::Mode,
 };
 #[cfg(feature = "io")]
 pub(crate) use self::{
@@ -80,13 +78,15 @@ pub(crate) use self::{
     stopped::GroupRecord,
 };
 use super::{
-    configured::ConfiguredForGroups,
+    connections::{
+        peers::{Lane, Peers},
+        raft_messages::Messages,
+    },
     disk::Disk,
-    messages::Messages,
+    groups::catalogue_reports::list_names,
+    lifecycle::configured_settings::ConfiguredForGroups,
     outbox::Outbox,
-    peers::{Lane, Peers},
     services::Services,
-    survey::list_names,
 };
 use crate::{
     GroupStatus, Result,
@@ -136,14 +136,10 @@ struct Shared {
     open_count: u32,
     idle_count: u64,
     crowded_above: u64,
-    /// Whether this host has been the only voter of a group since its start.
-    has_sole_voter: bool,
     /// Whether this host has set corrupt data aside, which may have held the only copy of a group.
     is_repaired: bool,
     /// Whether this host has known at the start of the turn that its cluster has removed it.
     is_removed: bool,
-    /// Whether all hosts can read a snapshot that describes its state's type.
-    allows_descriptions: bool,
     /// Whether the group of the hosts has adopted the rules, which shows that every host knows them.
     hosts_have_rules: bool,
     configured: ConfiguredForGroups,
@@ -265,7 +261,7 @@ impl Groups {
         settings: &Settings,
         server: &ServerSettings,
         storage: &mut Storage,
-        catalogue: Option<SharedCatalogue>,
+        catalogue: SharedCatalogue,
         mut random: ChaCha8Rng,
         unix_ms: u64,
     ) -> Result<Self> {
@@ -282,9 +278,7 @@ impl Groups {
             open_count: 0,
             idle_count: 0,
             crowded_above: server.crowded_above,
-            has_sole_voter: false,
             is_removed: false,
-            allows_descriptions: false,
             hosts_have_rules: false,
             is_repaired: storage.has_damaged_files()?,
             configured: ConfiguredForGroups::new(server),
@@ -304,10 +298,6 @@ impl Groups {
     pub(super) fn forget_stored(&mut self) {
         self.table.stored.clear();
         self.shared.is_repaired = true;
-    }
-
-    pub(super) const fn allow_descriptions(&mut self) {
-        self.shared.allows_descriptions = true;
     }
 
     pub(super) const fn on_hosts_have_rules(&mut self) {
@@ -331,15 +321,7 @@ impl Groups {
         ids.filter_map(|id| Some(self.table.member(id)?.replica.group.as_ref()))
     }
 
-    pub(super) const fn mode(&self) -> Mode {
-        self.shared.registrar.mode
-    }
-
-    pub(super) const fn supports_catalogue(&self) -> bool {
-        self.shared.registrar.supports_catalogue
-    }
-
-    /// Calls `read` if the cluster has a catalogue.
+    /// Calls `read` if this host has applied the start of the catalogue.
     pub(super) fn read_catalogue<T>(&self, read: impl FnOnce(&Catalogue) -> T) -> Option<T> {
         let registrar = &self.shared.registrar;
         registrar.has_catalogue().then(|| registrar.read(read))
