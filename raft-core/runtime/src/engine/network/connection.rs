@@ -31,7 +31,7 @@ const HANDSHAKE_BYTES_MAX: usize = 64 << 10;
 const TRANSFER_BYTES: usize = 4 << 10;
 /// The interval at which pending requests are considered again if nothing else happens.
 const RECHECK_NS: u64 = SECOND_NS;
-/// The reason to reject a `Hello` without a complete extension. Both sides report it.
+/// The reason to reject a `Hello` of an older release. Both sides report it.
 const UNSUPPORTED_RELEASE: &str = "one side runs a release before 0.2.0, which later releases do not \
     support; upgrade that side to 0.2.0 first, or upgrade the whole cluster while it is stopped";
 
@@ -154,6 +154,8 @@ pub(super) struct Connection {
     pub(super) counted: Usage,
     /// The link timeout of the other side, once it has stated that.
     peer_timeout_ns: u64,
+    /// Whether the other side is a client without the extension, which knows no [`Control`] frames.
+    pub(super) is_plain: bool,
     /// Whether the other side is a server.
     is_with_server: bool,
     /// While the transport does not read: when that began, or when something was last sent.
@@ -190,6 +192,7 @@ impl Connection {
             is_server_handle: false,
             counted: Usage::default(),
             peer_timeout_ns: u64::MAX,
+            is_plain: false,
             is_with_server: false,
             paused_since: None,
             busy_since: None,
@@ -391,10 +394,19 @@ impl Connection {
 
     /// Opens the connection, if the other side's first frame is a valid greeting.
     fn on_handshake(&mut self, kind: Option<u8>, body: &[u8]) -> Result<Incoming, Failure> {
-        if kind != Some(kind::HELLO) || postcard::from_bytes::<Hello>(body).is_err() {
+        let (Some(kind::HELLO), Ok((hello, extension))) =
+            (kind, postcard::take_from_bytes::<Hello>(body))
+        else {
             return Err(Failure::garbage("the other side sent no valid handshake"));
-        }
-        let Some(greeting) = Greeting::decode(body) else {
+        };
+
+        self.is_plain = self.is_accepted && hello.node.is_none() && matches!(extension, [] | [0]);
+        let greeting = if self.is_plain {
+            Some(Greeting::with_defaults(hello))
+        } else {
+            Greeting::decode(body)
+        };
+        let Some(greeting) = greeting else {
             self.phase = Phase::Unsupported;
             return Err(Failure::garbage(UNSUPPORTED_RELEASE));
         };

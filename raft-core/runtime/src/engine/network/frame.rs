@@ -392,6 +392,11 @@ impl Greeting {
         Err(Failure::new(FailureKind::Foreign, reason))
     }
 
+    pub(super) fn with_defaults(hello: Hello) -> Self {
+        let limits = Settings::default().link_limits();
+        Self { hello, extension: Extension { limits, ..Extension::default() } }
+    }
+
     /// Returns the first bytes of a connection: the preface, and this greeting as a frame.
     pub(in crate::engine) fn handshake(&self) -> Vec<u8> {
         [PREFACE, &encode(kind::HELLO, self)[..]].concat()
@@ -406,8 +411,7 @@ impl Greeting {
 /// to state. Tests use them to speak the protocol without an engine.
 #[must_use]
 pub fn handshake(hello: Hello) -> Vec<u8> {
-    let extension = Extension { limits: Settings::default().link_limits(), ..Extension::default() };
-    Greeting { hello, extension }.handshake()
+    Greeting::with_defaults(hello).handshake()
 }
 
 impl Control {

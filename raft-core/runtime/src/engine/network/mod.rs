@@ -185,7 +185,12 @@ impl Network {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.admission = Some(Box::default());
         }
-        self.watch(id, Watchdog { acknowledges: true, ..Watchdog::default() });
+        let acknowledges = self.reads_control_frames(id);
+        self.watch(id, Watchdog { acknowledges, ..Watchdog::default() });
+    }
+
+    pub(super) fn reads_control_frames(&self, id: ConnectionId) -> bool {
+        self.connections.get(&id).is_some_and(|connection| !connection.is_plain)
     }
 
     /// Sets whether `id` is the handle of another server, whose requests do not wait for clients.

@@ -56,7 +56,9 @@ impl Greeter {
         if self.concerns_clients(&greeting) {
             let frame = Control::Greeting(greeting.clone().into()).encode();
             for client in clients.served() {
-                services.network.respond(services.now, client, &frame);
+                if network.reads_control_frames(client) {
+                    services.network.respond(services.now, client, &frame);
+                }
             }
         }
 
