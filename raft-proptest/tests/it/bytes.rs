@@ -9,14 +9,16 @@ use raft_proptest::bytes::{
     wire::fuzz_wire,
 };
 
+use crate::{at_least, sized};
+
 /// Runs `work` without measuring its memory use.
 fn unmeasured(work: &mut dyn FnMut()) -> u64 {
     work();
     0
 }
 
-fn campaign(mode: Mode, inputs: u64) -> Figures {
-    let figures = run(mode, 7, 0, inputs, unmeasured);
+fn campaign(mode: Mode, inputs: u32) -> Figures {
+    let figures = run(mode, 7, 0, sized(inputs).into(), unmeasured);
     println!("{figures}");
 
     if let Some(broken) = &figures.broken {
@@ -35,33 +37,36 @@ fn campaign(mode: Mode, inputs: u64) -> Figures {
 fn every_decoded_frame_encodes_to_the_same_bytes() {
     let figures = campaign(Mode::Wire, 60_000);
     assert!(figures.percent(figures.meant) >= 10, "too few frames decode: {figures}");
-    assert!(figures.errors.len() >= 30, "too few kinds of error: {figures}");
+    assert!(figures.errors.len() as u64 >= at_least(30), "too few kinds of error: {figures}");
 }
 
 #[test]
 fn every_disk_boots_or_is_rejected_with_an_error() {
     let figures = campaign(Mode::Boot, 20_000);
-    assert!(figures.errors.len() >= 8, "too few kinds of error: {figures}");
+    assert!(figures.errors.len() as u64 >= at_least(8), "too few kinds of error: {figures}");
 }
 
 #[test]
 fn no_sequence_of_inputs_violates_an_invariant() {
     let figures = campaign(Mode::Steps, 1_500);
     let tally = figures.tally;
-    assert!(tally.by_role.iter().all(|steps| *steps > 200), "a role is missing: {tally:?}");
-    assert!(tally.applied > 500, "too few applied entries: {tally:?}");
-    assert!(tally.restarts > 500, "too few restarts: {tally:?}");
+    assert!(
+        tally.by_role.iter().all(|steps| *steps > at_least(200)),
+        "a role is missing: {tally:?}"
+    );
+    assert!(tally.applied > at_least(500), "too few applied entries: {tally:?}");
+    assert!(tally.restarts > at_least(500), "too few restarts: {tally:?}");
 }
 
 #[test]
 fn the_harnesses_take_any_bytes() {
-    for number in 0..2_000 {
+    for number in 0..u64::from(sized(2_000)) {
         let mut dice = Dice::new(3, number);
         let len = dice.below(300);
         let bytes = dice.bytes(len);
         fuzz_wire(&bytes);
         fuzz_boot(&bytes);
-        if number < 200 {
+        if number < u64::from(sized(200)) {
             fuzz_steps(&bytes);
         }
     }

@@ -15,7 +15,7 @@ fn an_exported_script_runs_without_errors() {
     let options = RunOptions { trace: true, ..RunOptions::default() };
 
     let mut failed = Vec::new();
-    for seed in 0..20 {
+    for seed in 0..u64::from(crate::sized(20)) {
         let plan = swarm::plan("smoke", seed).unwrap();
         let schedule = swarm::schedule(plan, seed, system.name);
         let outcome = system.run(&schedule, &options);

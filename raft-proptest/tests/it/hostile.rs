@@ -17,7 +17,7 @@ use raft_proptest::{
     },
 };
 
-use crate::{config, rerun};
+use crate::{at_least, config, rerun};
 
 fn play(options: Options, boot: Boot, moves: &[Move]) -> Result<Rig, TestCaseError> {
     let mut rig = Rig::boot(options, boot).expect("a legal disk boots");
@@ -53,12 +53,15 @@ fn hostile_inputs_violate_no_invariant() {
     let total = play_all(600, hostile_moves(400));
     println!("{total:?}");
 
-    assert!(total.steps >= 100_000, "too few inputs: {total:?}");
-    assert!(total.refused >= 20_000, "too few rejected inputs: {total:?}");
-    assert!(total.by_role.iter().all(|steps| *steps >= 5_000), "a role is missing: {total:?}");
-    assert!(total.applies >= 1_000, "too few applies: {total:?}");
-    assert!(total.fetches >= 500, "too few reads of the log: {total:?}");
-    assert!(total.installs >= 10, "too few snapshots: {total:?}");
+    assert!(total.steps >= at_least(100_000), "too few inputs: {total:?}");
+    assert!(total.refused >= at_least(20_000), "too few rejected inputs: {total:?}");
+    assert!(
+        total.by_role.iter().all(|steps| *steps >= at_least(5_000)),
+        "a role is missing: {total:?}"
+    );
+    assert!(total.applies >= at_least(1_000), "too few applies: {total:?}");
+    assert!(total.fetches >= at_least(500), "too few reads of the log: {total:?}");
+    assert!(total.installs >= at_least(10), "too few snapshots: {total:?}");
 }
 
 #[test]
@@ -68,7 +71,7 @@ fn every_kind_of_message_is_generated() {
 
     for (strategy, name) in [(hostile().boxed(), "hostile"), (valid().boxed(), "valid")] {
         let generated = RefCell::new(BTreeSet::new());
-        TestRunner::new(config(4_000))
+        TestRunner::new(ProptestConfig { cases: 4_000, ..config(4_000) })
             .run(&strategy, |sketch| {
                 let scene = Scene { node: &node, voters: 3, asked: None, reading: None, round: 1 };
                 generated.borrow_mut().insert(sketch.envelope(&scene).message.name());
@@ -85,6 +88,6 @@ fn every_kind_of_message_is_generated() {
 fn a_node_makes_progress_on_valid_inputs() {
     let total = play_all(400, orderly_moves(200));
     println!("{total:?}");
-    assert!(total.applies >= 1_000, "too few applies: {total:?}");
-    assert!(total.fetches >= 500, "too few reads of the log: {total:?}");
+    assert!(total.applies >= at_least(1_000), "too few applies: {total:?}");
+    assert!(total.fetches >= at_least(500), "too few reads of the log: {total:?}");
 }

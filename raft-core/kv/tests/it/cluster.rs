@@ -1,4 +1,4 @@
-//! Clusters of real processes in ordinary use. Each test kills its servers, even if it fails.
+//! Clusters of real processes in ordinary use.
 
 use std::{
     fs,
@@ -15,47 +15,8 @@ use raft_core::{
 use raft_kv::children::Children;
 use raft_runtime::Handle;
 use rustix::process::Signal;
-use tempfile::TempDir;
 
-use crate::{Exit, KV, client_of, leader_of, result_of, run_kv, wait_for};
-
-struct Group {
-    servers: Children,
-    dir: TempDir,
-}
-
-impl Group {
-    /// Starts three servers, and reserves ports for two more.
-    fn start(flags: &[&str]) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let servers = Children::new(KV.into(), dir.path(), 5).unwrap();
-        let mut group = Self { servers, dir };
-        let new: Vec<&str> = flags.iter().copied().chain(["--new"]).collect();
-        for id in 1..=3 {
-            group.servers.start(NodeId(id), &group.initial_members(), &new).unwrap();
-        }
-        group
-    }
-
-    fn initial_members(&self) -> Book {
-        self.servers.book.clone().into_iter().take(3).collect()
-    }
-
-    fn client(&self) -> Handle<Kv> {
-        client_of(&self.servers)
-    }
-
-    fn leader(&self) -> NodeId {
-        leader_of(&self.servers)
-    }
-
-    /// Waits for a leader, and then runs a command.
-    fn kv(&self, arguments: &[&str]) -> Exit {
-        self.leader();
-        let servers: Vec<String> = self.initial_members().into_values().collect();
-        run_kv(&servers.join(","), arguments)
-    }
-}
+use crate::{Exit, KV, client_of, group::Group, result_of, wait_for};
 
 fn get(client: &Handle<Kv>, key: &str) -> Option<String> {
     let answer = client.read(KvQuery::get(key.to_owned())).wait().unwrap();
@@ -65,8 +26,8 @@ fn get(client: &Handle<Kv>, key: &str) -> Option<String> {
 
 #[test]
 fn every_command_works() {
-    let group = Group::start(&[]);
-    let kv = |arguments: &[&str]| group.kv(arguments);
+    let group = Group::start(3);
+    let kv = |arguments: &[&str]| group.kv_on_all(arguments);
 
     assert_eq!(kv(&["put", "a", "one\u{1b}[2J"]), Exit::new(0, "written, version 1\n"));
     assert_eq!(kv(&["get", "a"]), Exit::new(0, "one\u{1b}[2J\n"));
@@ -100,30 +61,30 @@ fn every_command_works() {
 
 #[test]
 fn compare_succeeds_only_if_every_member_agrees() {
-    let mut group = Group::start(&[]);
+    let mut group = Group::start(3);
     let agrees = |group: &Group| {
-        let Exit { code, text } = group.kv(&["compare"]);
+        let Exit { code, text } = group.kv_on_all(&["compare"]);
         assert_ne!(code, 1, "{text}");
         code == 0 && text.contains("all replicas agree") && text.lines().count() == 4
     };
-    group.kv(&["put", "a", &"large".repeat(2_000)]).assert_success();
-    group.kv(&["lock", "door", "--", "true"]).assert_success();
+    group.kv_on_all(&["put", "a", &"large".repeat(2_000)]).assert_success();
+    group.kv_on_all(&["lock", "door", "--", "true"]).assert_success();
     wait_for("a complete comparison", || agrees(&group));
 
     // A backup takes a snapshot, from which the leader then starts, unlike the other members.
     let leader = group.leader();
     let backup = group.dir.path().join("backup");
-    group.kv(&["backup", backup.to_str().unwrap()]).assert_success();
+    group.kv_on_all(&["backup", backup.to_str().unwrap()]).assert_success();
     group.servers.kill(leader).unwrap();
-    group.kv(&["compare"]).assert_reports(2, &format!("{leader}: not compared"));
+    group.kv_on_all(&["compare"]).assert_reports(2, &format!("{leader}: not compared"));
 
-    group.servers.start(leader, &group.initial_members(), &[]).unwrap();
+    group.run(leader, &[]);
     wait_for("a complete comparison", || agrees(&group));
 }
 
 #[test]
 fn a_node_joins_by_a_snapshot_and_another_leaves() {
-    let mut group = Group::start(&[]);
+    let mut group = Group::start(3);
     let client = group.client();
     // More entries than the log retains below a snapshot.
     for number in 0..1_500 {
@@ -134,7 +95,7 @@ fn a_node_joins_by_a_snapshot_and_another_leaves() {
     }
 
     let backup = group.dir.path().join("backup");
-    group.kv(&["backup", backup.to_str().unwrap()]).assert_success();
+    group.kv_on_all(&["backup", backup.to_str().unwrap()]).assert_success();
 
     // The others learn the newcomer's address when it connects.
     let newcomer = NodeId(4);
@@ -145,8 +106,8 @@ fn a_node_joins_by_a_snapshot_and_another_leaves() {
     let mut names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
     assert!(names.any(|name| name.starts_with("snapshot-")), "n4 has no snapshot");
 
-    assert_eq!(group.kv(&["transfer", "4"]), Exit::new(0, "n4 leads\n"));
-    group.kv(&["member", "remove", "1"]).assert_success();
+    assert_eq!(group.kv_on_all(&["transfer", "4"]), Exit::new(0, "n4 leads\n"));
+    group.kv_on_all(&["member", "remove", "1"]).assert_success();
     group.servers.kill(NodeId(1)).unwrap();
     group.servers.kill(NodeId(2)).unwrap();
     assert_eq!(get(&client, "99").unwrap(), "1499");
@@ -166,7 +127,7 @@ fn a_node_joins_by_a_snapshot_and_another_leaves() {
 fn join_and_promote(group: &mut Group, id: NodeId, book: &Book) {
     group.servers.start(id, book, &["--join"]).unwrap();
     for change in ["add", "promote"] {
-        group.kv(&["member", change, &id.0.to_string()]).assert_success();
+        group.kv_on_all(&["member", change, &id.0.to_string()]).assert_success();
     }
 }
 
@@ -187,7 +148,7 @@ fn bootstrap_from_backup(backup: &Path, dir: &Path) -> Children {
 #[test]
 fn acknowledged_writes_survive_a_power_loss() {
     for store in ["file", "redb"] {
-        let mut group = Group::start(&["--store", store, "--faults", "lossy"]);
+        let mut group = Group::start_with(3, &["--store", store, "--faults", "lossy"]);
         let mut written = 0;
         for _ in 0..3 {
             let client = group.client();
@@ -212,7 +173,7 @@ fn acknowledged_writes_survive_a_power_loss() {
 
 #[test]
 fn a_leader_transfers_leadership_before_it_shuts_down() {
-    let mut group = Group::start(&[]);
+    let mut group = Group::start(3);
     let client = group.client();
     let first = group.leader();
 
@@ -231,27 +192,32 @@ fn a_leader_transfers_leadership_before_it_shuts_down() {
 
 #[test]
 fn a_nearly_full_disk_rejects_writes_and_a_failed_disk_stops_its_server() {
-    let mut group = Group::start(&["--faults", "lossy"]);
+    let mut group = Group::start_with(3, &["--faults", "lossy"]);
     let directory = |id: &NodeId| group.servers.data(*id);
     let directories: Vec<_> = group.initial_members().keys().map(directory).collect();
-    group.kv(&["put", "a", "1"]).assert_success();
+    group.kv_on_all(&["put", "a", "1"]).assert_success();
 
     directories.iter().for_each(|directory| fs::write(directory.join("disk-low"), "").unwrap());
     wait_for("a rejection", || {
-        let Exit { code, text } = group.kv(&["put", "a", "2", "--timeout", "1"]);
+        let Exit { code, text } = group.kv_on_all(&["put", "a", "2", "--timeout", "1"]);
         code == 2 && text.contains("out of disk space")
     });
     wait_for("three full disks", || {
-        group.kv(&["status"]).text.matches("takes no writes: its disk is nearly full").count() == 3
+        group
+            .kv_on_all(&["status"])
+            .text
+            .matches("takes no writes: its disk is nearly full")
+            .count()
+            == 3
     });
-    group.kv(&["get", "a"]).assert_success();
+    group.kv_on_all(&["get", "a"]).assert_success();
 
     directories.iter().for_each(|directory| fs::remove_file(directory.join("disk-low")).unwrap());
-    wait_for("a write", || group.kv(&["put", "a", "3"]).code == 0);
+    wait_for("a write", || group.kv_on_all(&["put", "a", "3"]).code == 0);
 
     let leader = group.leader();
     fs::write(group.servers.data(leader).join("disk-full"), "").unwrap();
-    assert_eq!(group.kv(&["put", "a", "4"]).code, 0, "the other servers must accept writes");
+    assert_eq!(group.kv_on_all(&["put", "a", "4"]).code, 0, "the other servers must accept writes");
     let (_, child) = group.servers.running.iter_mut().find(|(id, _)| *id == leader).unwrap();
     wait_for("the exit", || {
         child.try_wait().unwrap().is_some_and(|status| status.code() == Some(2))
@@ -318,7 +284,7 @@ fn data_of_the_first_format_is_read() {
 
 #[test]
 fn servers_change_their_protocol_level_one_by_one_while_clients_write() {
-    let mut group = Group::start(&["--level", "0"]);
+    let mut group = Group::start_with(3, &["--level", "0"]);
     let client = group.client();
     let mut written = 0;
     let mut write = |client: &Handle<Kv>| {

@@ -9,46 +9,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use raft_core::{NodeId, client::protocol::Book};
+use raft_core::NodeId;
 use raft_kv::children::Children;
 use rustix::process::{Pid, Signal, kill_process};
-use tempfile::TempDir;
 
-use crate::{Exit, KV, TIMEOUT, result_of, wait_for};
-
-/// Running servers, a port for one more, and a working directory for commands.
-struct Group {
-    servers: Children,
-    dir: TempDir,
-}
+use crate::{Exit, KV, group::Group, result_of, wait_for};
 
 impl Group {
-    fn start(count: usize) -> Self {
-        Self::start_with(count, &[])
-    }
-
-    fn start_with(count: usize, flags: &[&str]) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let mut servers = Children::new(KV.into(), dir.path(), count as u64 + 1).unwrap();
-        let book: Book = servers.book.clone().into_iter().take(count).collect();
-        for id in book.keys() {
-            servers.start(*id, &book, &[&["--new"], flags].concat()).unwrap();
-        }
-        servers.connect(TIMEOUT).unwrap();
-        Self { servers, dir }
-    }
-
-    fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(KV);
-        command.args(arguments).current_dir(self.dir.path()).stdin(Stdio::null());
-        command.env("KV_SERVERS", &self.servers.book[&NodeId(1)]);
-        command
-    }
-
-    fn kv(&self, arguments: &[&str]) -> Exit {
-        result_of(&self.command(arguments).output().unwrap())
-    }
-
     /// Starts `kv lock door -- sh -c SCRIPT`, and waits until the script has written `ready`.
     fn lock(&self, script: &str) -> Child {
         let mut lock = self.command(&["lock", "door", "--", "sh", "-c", script]);

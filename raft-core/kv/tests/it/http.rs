@@ -7,10 +7,9 @@ use std::{
 
 use raft_core::NodeId;
 use raft_json::{Value, json};
-use raft_kv::children::{Children, free_addresses};
-use tempfile::TempDir;
+use raft_kv::children::free_addresses;
 
-use crate::{KV, TIMEOUT, client_of, leader_of, run_kv, wait_for};
+use crate::{TIMEOUT, group::Group, run_kv, wait_for};
 
 const KEY_BYTES_MAX: usize = 4_096;
 const VALUE_BYTES_MAX: usize = 512_000;
@@ -31,28 +30,26 @@ impl Response {
     }
 }
 
+/// Servers with the HTTP API.
 struct Cluster {
-    servers: Children,
+    group: Group,
     /// The HTTP address of each server. Methods select a server by its position `at` in this list.
     http: Vec<String>,
-    _dir: TempDir,
 }
 
 impl Cluster {
     fn start(count: usize, flags: &[&str]) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let servers = Children::new(KV.into(), dir.path(), count as u64).unwrap();
-        let http = free_addresses(count, servers.book.values()).unwrap();
-        let mut cluster = Self { servers, http, _dir: dir };
+        let group = Group::stopped(count);
+        let http = free_addresses(count, group.servers.book.values()).unwrap();
+        let mut cluster = Self { group, http };
         (0..count).for_each(|at| cluster.start_server(at, &[&["--new"], flags].concat()));
-        cluster.servers.connect(TIMEOUT).unwrap();
+        cluster.group.leader();
         cluster
     }
 
     fn start_server(&mut self, at: usize, flags: &[&str]) {
-        let book = self.servers.book.clone();
         let flags = [flags, &["--http", &self.http[at]]].concat();
-        self.servers.start(NodeId(at as u64 + 1), &book, &flags).unwrap();
+        self.group.run(NodeId(at as u64 + 1), &flags);
         wait_for("the port", || TcpStream::connect(&self.http[at]).is_ok());
     }
 
@@ -167,7 +164,7 @@ fn pages_of_large_values_cover_the_prefix_at_one_revision() {
 #[test]
 fn a_watch_resumes_inside_a_transaction_after_its_leader_is_killed() {
     let cluster = &mut Cluster::start(3, &[]);
-    let leader = leader_of(&cluster.servers);
+    let leader = cluster.group.leader();
     let first = leader.0 as usize - 1;
     let other = (first + 1) % 3;
     let mut at_leader = cluster.watch(first, "prefix=a", "");
@@ -177,7 +174,7 @@ fn a_watch_resumes_inside_a_transaction_after_its_leader_is_killed() {
     cluster.ok(other, "POST /v1/txn", json!({ "then": puts }).to_string().as_bytes());
     let id = format!("Last-Event-ID: {}\r\n", at_leader.next().unwrap()["id"].as_str().unwrap());
 
-    cluster.servers.kill(leader).unwrap();
+    cluster.group.servers.kill(leader).unwrap();
     wait_for("a write", || {
         cluster.call(other, "PUT /v1/keys/a2?ttl=1", "Idempotency-Key: 1\r\n", b"").status == 200
     });
@@ -283,13 +280,13 @@ fn a_repeated_request_gets_its_first_result_from_a_server_that_cannot_write() {
     let first = repeat(&cluster);
 
     for id in [NodeId(1), NodeId(2)] {
-        std::fs::write(cluster.servers.data(id).join("disk-low"), "").unwrap();
+        std::fs::write(cluster.group.servers.data(id).join("disk-low"), "").unwrap();
     }
     wait_for("full disks", || cluster.call(0, "PUT /v1/keys/b", "", b"x").status == 507);
     assert_eq!(repeat(&cluster), first);
     wait_for("readiness", || cluster.call(0, "GET /readyz", "", b"").status == 200);
 
-    cluster.servers.kill(NodeId(2)).unwrap();
+    cluster.group.servers.kill(NodeId(2)).unwrap();
     wait_for("the outage", || cluster.call(0, "GET /readyz", "", b"").status == 503);
     assert_eq!(repeat(&cluster), first);
 }
@@ -303,7 +300,7 @@ fn a_watch_ends_on_a_removed_server_and_resumes_only_in_its_own_cluster() {
         assert_ne!(stream.read_line(&mut text).unwrap(), 0, "{text}");
     }
 
-    client_of(&cluster.servers).admin().remove(2).wait().unwrap();
+    cluster.group.client().admin().remove(2).wait().unwrap();
     stream.take(1_000).read_to_string(&mut text).unwrap();
     assert!(text.contains("charset=utf-8") && text.contains("event: error"), "{text}");
 
@@ -320,7 +317,7 @@ fn a_watch_ends_on_a_removed_server_and_resumes_only_in_its_own_cluster() {
     }
     assert_eq!(resume(&other), 410);
     let watch = ["watch", "a", "--count", "1", "--after", id];
-    assert_eq!(run_kv(&other.servers.addresses()[0], &watch).code, 2);
+    assert_eq!(run_kv(&other.group.servers.addresses()[0], &watch).code, 2);
 }
 
 /// Sends `request` unchanged, and returns the whole response.
@@ -364,7 +361,7 @@ fn an_event_source_gets_a_temporary_failure_as_an_event_with_its_id() {
     wait_for("a write", || cluster.call(0, "PUT /v1/keys/a", "", b"").status == 200);
     cluster.call(0, "GET /v1/watch?after=99999", accept, b"").assert_error(410, "unknown_position");
 
-    cluster.servers.kill(NodeId(2)).unwrap();
+    cluster.group.servers.kill(NodeId(2)).unwrap();
     wait_for("the outage", || cluster.call(0, "GET /readyz", "", b"").status == 503);
     cluster.call(0, "GET /v1/watch", "", b"").assert_error(503, "unavailable");
 

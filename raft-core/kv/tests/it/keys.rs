@@ -9,31 +9,22 @@ use std::{
 };
 
 use raft_core::NodeId;
-use raft_kv::children::Children;
 use rustix::process::{Pid, Signal, kill_process};
-use tempfile::TempDir;
 
-use crate::{Exit, KV, TIMEOUT, result_of, wait_for};
+use crate::{Exit, KV, group::Group, result_of, wait_for};
 
-struct Server {
-    servers: Children,
-    dir: TempDir,
-}
+/// A cluster of one, whose commands are given as lines.
+struct Server(Group);
 
 impl Server {
     fn start() -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let mut servers = Children::new(KV.into(), dir.path(), 1).unwrap();
-        servers.start(NodeId(1), &servers.book.clone(), &["--new"]).unwrap();
-        servers.connect(TIMEOUT).unwrap();
-        Self { servers, dir }
+        Self(Group::start(1))
     }
 
     /// Starts a command whose arguments are separated by spaces.
     fn spawn(&self, line: impl AsRef<[u8]>) -> Child {
-        let mut command = Command::new(KV);
+        let mut command = self.0.command(&[]);
         command.args(line.as_ref().split(|byte| *byte == b' ').map(OsStr::from_bytes));
-        command.current_dir(&self.dir).env("KV_SERVERS", &self.servers.book[&NodeId(1)]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
     }
 
@@ -71,9 +62,9 @@ fn a_paused_watcher_prints_every_change_after_a_restart_of_the_server() {
 
     kill_process(Pid::from_child(&watcher), Signal::STOP).unwrap();
     let codes = ["put a 1", "delete a", "put a 2", "backup file"].map(|line| server.kv(line).code);
-    server.servers.kill(NodeId(1)).unwrap();
+    server.0.servers.kill(NodeId(1)).unwrap();
     kill_process(Pid::from_child(&watcher), Signal::CONT).unwrap();
-    server.servers.start(NodeId(1), &server.servers.book.clone(), &[]).unwrap();
+    server.0.run(NodeId(1), &[]);
 
     assert_eq!(codes, [0; 4]);
     assert_eq!(lines.collect::<Vec<_>>(), ["1: 1", "it is not there", "2: 2"]);
@@ -119,11 +110,11 @@ fn the_default_quota_follows_the_limit_on_memory() {
 #[test]
 fn settings_come_from_flags_then_the_environment_then_the_file() {
     let server = Server::start();
-    let address = &server.servers.book[&NodeId(1)];
+    let address = &server.0.servers.book[&NodeId(1)];
     let run = |settings: &str, cluster: Option<&str>, arguments: &[&str]| {
-        fs::write(server.dir.path().join("kv.toml"), settings).unwrap();
+        fs::write(server.0.dir.path().join("kv.toml"), settings).unwrap();
         let mut command = Command::new(KV);
-        command.current_dir(&server.dir).env("KV_CONFIG", "kv.toml").args(arguments);
+        command.current_dir(&server.0.dir).env("KV_CONFIG", "kv.toml").args(arguments);
         result_of(&command.envs(cluster.map(|name| ("KV_CLUSTER", name))).output().unwrap())
     };
 

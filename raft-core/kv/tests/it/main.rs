@@ -5,6 +5,7 @@ mod cluster;
 mod commands;
 mod connections;
 mod disks;
+mod group;
 mod http;
 mod keys;
 mod manual;

@@ -11,7 +11,7 @@ use raft_proptest::conform::{
     driver::{Driver, Letter, new_disk},
 };
 
-use crate::assert_caught;
+use super::assert_caught;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Bug {

@@ -7,7 +7,7 @@ use raft_proptest::conform::{
     driver::{Driver, Letter},
 };
 
-#[path = "../../../raft-core/examples/three_nodes_on_disk.rs"]
+#[path = "../../../../raft-core/examples/three_nodes_on_disk.rs"]
 #[expect(dead_code, reason = "the example's `main` is not called here")]
 mod three_nodes_on_disk;
 use three_nodes_on_disk::Server;

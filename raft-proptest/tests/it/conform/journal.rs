@@ -4,7 +4,7 @@
 use raft_core::driver::Batch;
 use raft_proptest::conform::{Disk, JournalFile, Kit, Promise, Result};
 
-use crate::assert_caught;
+use super::assert_caught;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Bug {

@@ -13,7 +13,7 @@ use raft_proptest::conform::{
     machine::{Machine, Typed},
 };
 
-use crate::assert_caught;
+use super::assert_caught;
 
 static CALLS: AtomicU64 = AtomicU64::new(0);
 

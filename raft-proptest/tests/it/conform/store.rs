@@ -10,7 +10,7 @@ use raft_proptest::conform::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::assert_caught;
+use super::assert_caught;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Bug {

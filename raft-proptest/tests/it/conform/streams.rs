@@ -18,7 +18,7 @@ use raft_runtime::transport::{
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::assert_caught;
+use super::assert_caught;
 
 const ANY_PORT: &str = "127.0.0.1:0";
 

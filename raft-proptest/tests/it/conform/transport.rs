@@ -4,7 +4,7 @@
 use raft_core::{Envelope, NodeId, Term, wire};
 use raft_proptest::conform::{Kit, Promise, Result, transport::Transport};
 
-use crate::assert_caught;
+use super::assert_caught;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Bug {

@@ -7,7 +7,7 @@ use raft_core::{Entries, GroupId, LogIndex};
 use raft_proptest::conform::Disk;
 use raft_runtime::store::{Files, OpenStore, Opening, Redb, Store, StoreError};
 
-use crate::{Contents, GROUP, SEGMENT_BYTES, append, contents, disk_with};
+use super::{Contents, GROUP, SEGMENT_BYTES, append, contents, disk_with};
 
 const SECTOR: usize = 512;
 const GROUPS: [GroupId; 2] = [GROUP, GroupId(8)];

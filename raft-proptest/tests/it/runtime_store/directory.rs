@@ -16,7 +16,7 @@ use raft_runtime::store::{
     restore_into,
 };
 
-use crate::{CounterServer, GROUP, blank, contents, disk_with, open, start};
+use super::{CounterServer, GROUP, blank, contents, disk_with, open, start};
 
 /// A cluster of one server that does all its work immediately.
 struct Single {
@@ -135,7 +135,7 @@ fn a_directory_with_a_missing_or_corrupt_file_is_never_taken_for_an_empty_one() 
         single.storage.close().unwrap();
         let files = contents(&disk);
 
-        let rejects = |files: crate::Contents, case: &str| {
+        let rejects = |files: super::Contents, case: &str| {
             let disk = disk_with(&files);
             let error = Single::start(&disk, kind).err().unwrap_or_else(|| panic!("{case}"));
             assert!(error.is_corruption(), "{case}: {error}");

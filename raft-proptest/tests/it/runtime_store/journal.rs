@@ -13,7 +13,7 @@ use raft_proptest::conform::{
 use raft_runtime::store::{Files, OpenStore, Opening, Store, Update};
 use serde_json::json;
 
-use crate::{GROUP, SEGMENT_BYTES};
+use super::{GROUP, SEGMENT_BYTES};
 
 struct Database {
     store: Box<dyn Store>,

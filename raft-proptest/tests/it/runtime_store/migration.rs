@@ -13,7 +13,7 @@ use raft_core::{
 use raft_proptest::conform::Disk;
 use raft_runtime::store::StoreError;
 
-use crate::{Contents, blank, contents, disk_with, open};
+use super::{Contents, blank, contents, disk_with, open};
 
 fn sample(name: &str) -> Contents {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/stores").join(name);

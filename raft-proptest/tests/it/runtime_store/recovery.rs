@@ -16,7 +16,7 @@ use raft_runtime::{
     store::{Files, Fs, Redb},
 };
 
-use crate::{Contents, contents, disk_with, open};
+use super::{Contents, contents, disk_with, open};
 
 /// Returns the directories of n1 and n2 out of four servers. Only n2 has the second write. n1 uses
 /// redb, and n2 the file store.

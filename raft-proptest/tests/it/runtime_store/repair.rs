@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raft_proptest::conform::Disk;
 use raft_runtime::store::{Files, OpenStore, Redb, Storage, StorageOptions, StoreError};
 
-use crate::{Contents, SEGMENT_BYTES, contents, disk_with, open, start};
+use super::{Contents, SEGMENT_BYTES, contents, disk_with, open, start};
 
 const RECORD_BEFORE_REPAIR: &str = "before";
 const RECORD_AFTER_REPAIR: &str = "after";

@@ -12,7 +12,7 @@ use raft_core::{GroupId, LogIndex, StageId, driver::SnapshotFile};
 use raft_proptest::conform::Disk;
 use raft_runtime::store::{Files, Fs, FsFile, FsLock, OpenStore, Opening, Redb, Store};
 
-use crate::{GROUP, SEGMENT_BYTES, append, contents, entries, open, start};
+use super::{GROUP, SEGMENT_BYTES, append, contents, entries, open, start};
 
 /// A disk that counts syncs, and on which new data fits only into freed space while it is full.
 #[derive(Clone, Debug, Default)]

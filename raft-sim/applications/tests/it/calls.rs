@@ -73,7 +73,7 @@ fn each_call_has_a_higher_index_also_after_a_restart_from_a_snapshot() {
 
 /// Replies with as many bytes as the command asks for, and counts the commands.
 #[derive(Default, Serialize, Deserialize)]
-struct Verbose(u64);
+pub(crate) struct Verbose(u64);
 
 impl Machine for Verbose {
     type Command = usize;

@@ -12,6 +12,8 @@ use raft_runtime::{Applying, Error, GroupConfig, Machine, NodeId, ReadLevel, Run
 use raft_sim::{Cluster, ClusterBuilder};
 use serde::{Deserialize, Serialize};
 
+use crate::calls::Verbose;
+
 const SECOND: Duration = Duration::from_secs(1);
 
 #[derive(Default, Serialize, Deserialize)]
@@ -257,23 +259,6 @@ fn a_deposed_leader_does_not_answer_from_its_outdated_catalogue() {
     assert!(matches!(cluster.run(outdated.admin().backup_to(Vec::new())), Err(Error::TimedOut(_))));
 }
 
-/// A state machine whose commands a [`Queue`] would misread.
-#[derive(Default, Serialize, Deserialize)]
-struct Names(Vec<String>);
-
-impl Machine for Names {
-    type Command = String;
-    type Reply = ();
-    type Query = ();
-    type Answer = ();
-
-    fn apply(&mut self, _: &Applying, name: String) {
-        self.0.push(name);
-    }
-
-    fn query(&self, (): ()) {}
-}
-
 #[test]
 fn a_leftover_of_a_deleted_group_does_not_bar_a_replica_of_its_successor() {
     // Without check-quorum, the leftover stays the leader of its group.
@@ -283,12 +268,13 @@ fn a_leftover_of_a_deleted_group_does_not_bar_a_replica_of_its_successor() {
     let others: Vec<_> = cluster.nodes().into_iter().filter(|node| *node != leader).collect();
     let [leftover, third, joiner] = others[..] else { panic!("{others:?}") };
 
+    // The old group has commands that a queue would misread.
     let members = [leftover, leader, third];
     let old = members.map(|node| {
         let config = GroupConfig::new("a").members(members).never_idle();
-        cluster.runtime_of(node).group(config, Names::default()).unwrap()
+        cluster.runtime_of(node).group(config, Verbose::default()).unwrap()
     });
-    cluster.run(old[0].write("x".to_owned())).unwrap();
+    cluster.run(old[0].write(1)).unwrap();
     cluster.run(old[0].admin().transfer_to(leftover)).unwrap();
     cluster.advance(2 * SECOND);
 

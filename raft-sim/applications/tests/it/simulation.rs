@@ -8,7 +8,12 @@
 use std::{
     cell::Cell,
     collections::{BTreeMap, HashMap, HashSet},
+    ops::Range,
     panic::{AssertUnwindSafe, catch_unwind},
+    sync::{
+        Mutex,
+        atomic::{AtomicU8, Ordering::SeqCst},
+    },
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -47,6 +52,9 @@ mod hash_tables;
 mod on_disk;
 #[cfg(feature = "slow-tests")]
 mod upgrades;
+
+/// The seeds on which a correct state machine must pass. Each takes seconds without optimisation.
+const PASSING_SEEDS: Range<u64> = if cfg!(feature = "slow-tests") { 0..4 } else { 0..1 };
 
 /// Returns the message with which `test` panics, on one line.
 fn panic_of(test: impl FnOnce()) -> String {
@@ -104,27 +112,67 @@ impl Machine for Leases {
 fn a_correct_state_machine_passes() {
     let simulation = Simulation::new(Leases::default).queries(0..4_u64);
     let simulation = simulation.invariant(|leases| leases.0.len() <= 4);
-    simulation.commands((0..4_u64, "[a-z]{0,3}")).check(0..4);
+    simulation.commands((0..4_u64, "[a-z]{0,3}")).check(PASSING_SEEDS);
 }
 
 #[test]
 fn large_commands_pass() {
     let command = |random: &mut raft_sim::Random| (1, "x".repeat(random.random_range(0..20_000)));
-    Simulation::new(Leases::default).commands_with(command).check(0..2);
+    Simulation::new(Leases::default).commands_with(command).check(PASSING_SEEDS);
+}
+
+/// The reason why an [`Unpredictable`] is not deterministic.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+enum Cause {
+    /// Replies with the first key of `waiting`.
+    #[default]
+    MapInState,
+    /// Stores the first item of a temporary set in `picked`.
+    TemporarySet,
+    /// Stores the time in this unit in `written_at`.
+    Clock(Duration),
+    /// Lists `known` in `queue`.
+    ListOfSet,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Unpredictable {
+    cause: Cause,
+    waiting: HashMap<u64, u64>,
+    picked: u64,
+    written_at: u64,
+    known: HashSet<u64>,
+    queue: Vec<u64>,
+}
+
+machine!(Unpredictable, |state, at, number| {
+    match state.cause {
+        Cause::MapInState => {
+            state.waiting.insert(number, at.index.0);
+            return state.waiting.keys().copied().next().unwrap();
+        }
+        Cause::TemporarySet => {
+            state.picked = HashSet::from([state.picked, number]).into_iter().next().unwrap();
+        }
+        Cause::Clock(unit) => {
+            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+            state.written_at = (now.as_nanos() / unit.as_nanos()) as u64;
+        }
+        Cause::ListOfSet => {
+            state.known.insert(number);
+            state.queue = state.known.iter().copied().collect();
+        }
+    }
+    0
+});
+
+fn unpredictable(cause: Cause) -> Simulation<Unpredictable> {
+    Simulation::new(move || Unpredictable { cause, ..Unpredictable::default() })
 }
 
 #[test]
 fn iterating_over_a_hash_map_in_the_state_is_explained() {
-    #[derive(Default, Serialize, Deserialize)]
-    struct Jobs {
-        waiting: HashMap<u64, u64>,
-    }
-    machine!(Jobs, |jobs, at, job| {
-        jobs.waiting.insert(job, at.index.0);
-        jobs.waiting.keys().copied().next().unwrap()
-    });
-
-    let simulation = Simulation::new(Jobs::default).commands(any::<u64>());
+    let simulation = unpredictable(Cause::MapInState).commands(any::<u64>());
     let text = panic_of(|| simulation.check(0..4));
     assert_has(&text, &["not deterministic", "their replies differ", "`HashMap`", "`BTreeMap`"]);
     assert_has(&text, &[" 2. at "]);
@@ -134,33 +182,15 @@ fn iterating_over_a_hash_map_in_the_state_is_explained() {
 
 #[test]
 fn a_temporary_hash_set_is_explained() {
-    #[derive(Default, Serialize, Deserialize)]
-    struct Picker(u64);
-    machine!(Picker, |picker, _, number| {
-        picker.0 = HashSet::from([picker.0, number]).into_iter().next().unwrap();
-        0
-    });
-
-    let text = panic_of(|| Simulation::new(Picker::default).commands(0..9_u64).check(0..4));
+    let text = panic_of(|| unpredictable(Cause::TemporarySet).commands(0..9_u64).check(0..4));
     assert_has(&text, &["not deterministic", "most likely iterates over a `HashMap`"]);
 }
 
 #[test]
 fn a_clock_of_any_resolution_is_explained() {
-    #[derive(Serialize, Deserialize)]
-    struct Stamps {
-        unit: Duration,
-        written_at: u64,
-    }
-    machine!(Stamps, |stamps, _, _| {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-        stamps.written_at = (now.as_nanos() / stamps.unit.as_nanos()) as u64;
-        0
-    });
-
     for unit in [1, 1_000_000, 1_000_000_000].map(Duration::from_nanos) {
-        let simulation = Simulation::new(move || Stamps { unit, written_at: 0 });
-        let text = panic_of(|| simulation.commands(Just(0)).check(0..4));
+        let simulation = unpredictable(Cause::Clock(unit));
+        let text = panic_of(|| simulation.commands(Just(0)).check(0..1));
         assert_has(&text, &["not deterministic", "at `written_at`", "most likely reads the clock"]);
     }
 }
@@ -180,7 +210,7 @@ fn a_field_that_the_snapshot_omits_is_named_and_its_replay_passes_after_the_fix(
     });
 
     let simulation = Simulation::new(Tickets::default).commands(any::<u64>());
-    let text = panic_of(|| simulation.check(0..4));
+    let text = panic_of(|| simulation.check(0..1));
     assert_has(
         &text,
         &["does not restore", "2. B restarts", r#"is {"last":0}"#, "`#[serde(skip)]`"],
@@ -223,9 +253,9 @@ fn a_mistake_in_the_test_is_named() {
     assert_has(&panic_of(|| simulation.replay("Cargo.toml")), &["not a failure"]);
 }
 
-/// Version 2 of `Sum`, in which large commands count double. `FLAW` selects a mistake.
+/// Version 2 of `Sum`, in which large commands count double. [`FLAW`] selects a mistake.
 #[derive(Default, Serialize, Deserialize)]
-struct Doubling<const FLAW: u8> {
+struct Doubling {
     doubled: u64,
     sum: u64,
 }
@@ -235,7 +265,13 @@ const NO_ROLLBACK: u8 = 1;
 const IGNORES_VERSION: u8 = 2;
 const LOSES_SUM: u8 = 3;
 
-impl<const FLAW: u8> Machine for Doubling<FLAW> {
+/// Is no field, because `from_older` has no state, and no parameter, because each type compiles the
+/// simulator again.
+static FLAW: AtomicU8 = AtomicU8::new(CORRECT);
+/// Held by the test that uses [`FLAW`].
+static FLAW_OWNER: Mutex<()> = Mutex::new(());
+
+impl Machine for Doubling {
     type Command = u64;
     type Reply = u64;
     type Query = ();
@@ -243,7 +279,7 @@ impl<const FLAW: u8> Machine for Doubling<FLAW> {
     const VERSION: u32 = 2;
 
     fn apply(&mut self, at: &Applying, more: u64) -> u64 {
-        let doubles = more > 5 && (at.version >= 2 || FLAW == IGNORES_VERSION);
+        let doubles = more > 5 && (at.version >= 2 || FLAW.load(SeqCst) == IGNORES_VERSION);
         if doubles {
             self.doubled += 1;
             self.sum += 2 * more;
@@ -258,34 +294,41 @@ impl<const FLAW: u8> Machine for Doubling<FLAW> {
     }
 
     fn from_older(_: u32, state: &[u8]) -> Option<Self> {
-        let sum = if FLAW == LOSES_SUM { 0 } else { Encoding::Cbor.decode(state).ok()? };
+        let sum =
+            if FLAW.load(SeqCst) == LOSES_SUM { 0 } else { Encoding::Cbor.decode(state).ok()? };
         Some(Self { doubled: 0, sum })
     }
 
     fn to_older(&self, _: u32) -> Option<Vec<u8>> {
-        if FLAW != CORRECT {
+        if FLAW.load(SeqCst) != CORRECT {
             return None;
         }
         Encoding::Cbor.encode(&self.sum).ok()
     }
 }
 
-fn upgrade<const FLAW: u8>() {
-    let simulation = Simulation::new(Doubling::<FLAW>::default).upgrade_from(Sum::default);
-    simulation.commands(0..9_u64).queries(Just(())).check(0..4);
+fn upgrade(flaw: u8, seeds: Range<u64>) {
+    let _turn = FLAW_OWNER.lock();
+    FLAW.store(flaw, SeqCst);
+
+    let simulation = Simulation::new(Doubling::default).upgrade_from(Sum::default);
+    simulation.commands(0..9_u64).queries(Just(())).check(seeds);
 }
 
 #[test]
 fn a_correct_upgrade_passes_with_and_without_rollback() {
-    upgrade::<CORRECT>();
-    upgrade::<NO_ROLLBACK>();
+    upgrade(CORRECT, PASSING_SEEDS);
+    upgrade(NO_ROLLBACK, PASSING_SEEDS);
 }
 
 #[test]
 fn an_unsafe_upgrade_is_explained() {
-    let text = panic_of(upgrade::<IGNORES_VERSION>);
+    let text = panic_of(|| upgrade(IGNORES_VERSION, 0..4));
     assert_has(&text, &["not safe", "writes 6 Then their replies differ", "`Applying::version`"]);
-    assert_has(&panic_of(upgrade::<LOSES_SUM>), &["not safe", "at `sum`", "`Machine::from_older`"]);
+    assert_has(
+        &panic_of(|| upgrade(LOSES_SUM, 0..4)),
+        &["not safe", "at `sum`", "`Machine::from_older`"],
+    );
 }
 
 /// A counter of queries. Replicas diverge, because a query runs on only one of them.

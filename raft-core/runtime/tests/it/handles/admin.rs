@@ -2,7 +2,11 @@
 
 use raft_runtime::{Call, Config, Error, Health, NodeId};
 
-use crate::cluster::{Cluster, Command, Ledger, SHORT_TIMEOUT};
+use super::cluster::Cluster;
+use crate::{
+    harness::{SHORT_TIMEOUT, until},
+    machines::ledger::{Command, Ledger},
+};
 
 #[test]
 fn a_client_follows_a_cluster_whose_members_are_all_replaced() {
@@ -14,23 +18,23 @@ fn a_client_follows_a_cluster_whose_members_are_all_replaced() {
     cluster.run_with(2, |config| config.peers(peers).wait_until_added());
     client.admin().add(2).wait().unwrap();
     client.admin().remove(1).wait().unwrap();
-    cluster.stop(1).unwrap();
+    cluster.stop(1);
 
     assert_eq!(client.write(Command::Add(1)).wait().unwrap(), 2);
     assert_eq!(cluster.members(), [NodeId(2)]);
     let known = || cluster.client(2).admin().status().wait().unwrap();
-    cluster.until(|| known().iter().map(|server| server.id).eq([NodeId(2)]));
+    until(|| known().iter().map(|server| server.id).eq([NodeId(2)]));
 }
 
 #[test]
 fn a_member_is_found_after_it_has_moved_and_the_others_have_restarted() {
     let mut cluster = Cluster::ledger(3);
-    let old: Vec<_> = (1..=3).map(|id| (id, cluster.address(id))).collect();
+    let old = cluster.peers();
     cluster.server(1).write(Command::Add(1)).wait().unwrap();
     cluster.await_health(3, Health::Ready);
 
-    cluster.stop(3).unwrap();
-    cluster.rebind(3);
+    cluster.stop(3);
+    cluster.close_port(3);
     cluster.run(3);
     cluster.await_health(3, Health::Ready);
 
@@ -38,11 +42,11 @@ fn a_member_is_found_after_it_has_moved_and_the_others_have_restarted() {
         let servers = cluster.server(1).admin().status().timeout(SHORT_TIMEOUT).wait().unwrap();
         servers.into_iter().find(|server| server.id == NodeId(3)).map(|server| server.address)
     };
-    cluster.until(|| address_of_3(&cluster) == Some(cluster.address(3)));
+    until(|| address_of_3(&cluster) == Some(cluster.address(3)));
 
-    (1..=3).rev().for_each(|id| cluster.stop(id).unwrap());
+    (1..=3).rev().for_each(|id| cluster.stop(id));
     cluster.run_with(1, |config| config.peers(old));
-    cluster.until(|| address_of_3(&cluster) == Some(cluster.address(3)));
+    until(|| address_of_3(&cluster) == Some(cluster.address(3)));
     cluster.run(3);
     assert_eq!(cluster.client(1).write(Command::Add(1)).wait().unwrap(), 2);
 }
@@ -50,14 +54,14 @@ fn a_member_is_found_after_it_has_moved_and_the_others_have_restarted() {
 #[test]
 fn members_that_disagree_on_their_settings_do_not_bootstrap() {
     let mut cluster = Cluster::<Ledger>::stopped(2, raft_runtime::start);
-    let peers = [1, 2].map(|id| (id, cluster.address(id)));
+    let peers = cluster.peers();
     cluster.run(1);
     cluster.run_with(2, |config: Config| config.peers(peers).election_timeout(SHORT_TIMEOUT));
 
     assert!(cluster.server(1).write(Command::Add(1)).timeout(3 * SHORT_TIMEOUT).wait().is_err());
     assert_eq!(cluster.server(1).health().wait().unwrap(), Health::NotMember);
 
-    cluster.stop(2).unwrap();
+    cluster.stop(2);
     cluster.run(2);
     assert_eq!(cluster.server(1).write(Command::Add(1)).wait().unwrap(), 1);
 }
@@ -72,11 +76,11 @@ fn running_handles_forget_a_removed_member_once_it_has_stopped() {
     }
 
     handles[0].admin().remove(3).wait().unwrap();
-    cluster.stop(3).unwrap();
+    cluster.stop(3);
 
     for handle in handles {
         let known = || handle.admin().status().timeout(SHORT_TIMEOUT).wait().unwrap_or_default();
-        cluster.until(|| known().iter().map(|server| server.id.0).eq([1, 2]));
+        until(|| known().iter().map(|server| server.id.0).eq([1, 2]));
     }
 }
 
@@ -103,7 +107,7 @@ fn a_change_waits_briefly_for_voters_that_a_new_leader_has_not_heard_from() {
     let mut cluster = Cluster::ledger(3);
     let admin = cluster.server(1).admin();
     admin.transfer_to(2).wait().unwrap();
-    cluster.stop(3).unwrap();
+    cluster.stop(3);
     admin.transfer_to(1).wait().unwrap();
     cluster.await_health(1, Health::Ready);
 

@@ -3,15 +3,15 @@
 use std::{fs, path::Path};
 
 use raft_runtime::{
-    Applying, Error, GroupConfig, GroupMachine, GroupPhase, Health, Machine, Maintenance, NodeId,
-    Runtime, raft_core::rsm::Serde, store::DEFAULT_GAP,
+    Error, GroupConfig, GroupMachine, GroupPhase, Health, Maintenance, NodeId, Runtime,
+    raft_core::rsm::Serde, store::DEFAULT_GAP,
 };
-use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
+use super::hosts::{Hosts, local_total, with_snapshots};
 use crate::{
-    cluster::{LONG_TIMEOUT, Ledger, Query, SHORT_TIMEOUT},
-    hosts::{Hosts, add, local_total, with_snapshots},
+    harness::{LONG_TIMEOUT, SHORT_TIMEOUT, until},
+    machines::ledger::{Account, Command, Ledger, Query, add},
 };
 
 /// Backs up a cluster whose groups `a` and `b` have the totals 1 and 2.
@@ -51,7 +51,7 @@ fn a_restored_cluster_has_all_groups_on_the_members_that_open_them() {
     (1..=3).for_each(|id| hosts.run(id));
     assert_eq!(hosts.host(1).all_groups().wait().unwrap()[1].phase, GroupPhase::Restoring);
     assert_eq!(add(&hosts.ledger(1, GroupConfig::new("b").members([1])), 10), 12);
-    hosts.until(|| (1..=3).all(|id| hosts.files(id, "founding") == 0));
+    until(|| (1..=3).all(|id| hosts.files(id, "founding") == 0));
     assert_eq!(hosts.groups(2).len(), 1);
 }
 
@@ -122,7 +122,7 @@ fn one_group_is_restored_into_a_running_cluster() {
     let group = GroupConfig::new("a").restore(&backup);
     let missing = hosts.ledger(1, group.clone()).stopped().timeout(LONG_TIMEOUT).wait();
     assert!(matches!(missing, Err(Error::Store(_))), "{missing:?}");
-    hosts.until(|| hosts.has_health(1, Health::Degraded));
+    until(|| hosts.has_health(1, Health::Degraded));
     hosts.host(1).delete("a").wait().unwrap();
     hosts.await_ready();
 
@@ -135,11 +135,11 @@ fn one_group_is_restored_into_a_running_cluster() {
     assert_eq!(add(&ledgers[0], 1), 6);
 
     // A replica that is rebuilt does not need the file.
-    hosts.until(|| ledgers.iter().all(|ledger| local_total(ledger) == Some(6)));
+    until(|| ledgers.iter().all(|ledger| local_total(ledger) == Some(6)));
     fs::remove_file(&backup).unwrap();
     hosts.damage(3);
     let rebuilt = hosts.ledger(3, group);
-    hosts.until(|| local_total(&rebuilt) == Some(6));
+    until(|| local_total(&rebuilt) == Some(6));
 }
 
 #[test]
@@ -151,12 +151,12 @@ fn the_survivors_of_a_lost_majority_of_hosts_restore_their_latest_data() {
     add(&ledgers[0], 1);
     add(&hosts.ledger(5, GroupConfig::new("lost").members([5])), 1);
     add(&hosts.ledgers("deleted")[0], 1);
-    hosts.until(|| local_total(&ledgers[0]) == Some(1));
+    until(|| local_total(&ledgers[0]) == Some(1));
 
     hosts.stop(1);
     hosts.host(2).delete_group("deleted").wait().unwrap();
     add(&ledgers[1], 1);
-    hosts.until(|| local_total(&ledgers[1]) == Some(2));
+    until(|| local_total(&ledgers[1]) == Some(2));
     (2..=5).for_each(|id| hosts.stop(id));
 
     let mut sources = Vec::new();
@@ -173,38 +173,23 @@ fn the_survivors_of_a_lost_majority_of_hosts_restore_their_latest_data() {
     assert_eq!(add(&restored.ledgers("everywhere")[0], 1), 3);
 }
 
-/// Replies with the version of its group.
-#[derive(Serialize, Deserialize)]
-struct Versioned<const V: u32>;
-
-impl<const V: u32> Machine for Versioned<V> {
-    type Command = ();
-    type Reply = u32;
-    type Query = ();
-    type Answer = ();
-
-    const VERSION: u32 = V;
-
-    fn apply(&mut self, at: &Applying, (): ()) -> u32 {
-        at.version
-    }
-
-    fn query(&self, (): ()) {}
-}
-
 #[test]
 fn each_group_is_raised_to_the_version_that_all_its_members_have() {
     let hosts = Hosts::start(2, |config| config);
     for name in ["upgraded", "mixed"] {
-        let first = [1, 2].map(|id| hosts.host(id).group(name, Versioned::<1>).unwrap());
-        first.iter().for_each(|replica| assert_eq!(replica.write(()).wait().unwrap(), 1));
+        let first = [1, 2].map(|id| hosts.host(id).group(name, Account::<1>::default()).unwrap());
+        first
+            .iter()
+            .for_each(|replica| assert_eq!(replica.write(Command::Version).wait().unwrap(), 1));
         first.iter().for_each(|replica| replica.shutdown().wait().unwrap());
     }
 
-    let upgraded = [1, 2].map(|id| hosts.host(id).group("upgraded", Versioned::<3>).unwrap());
-    let mixed = hosts.host(1).group("mixed", Versioned::<3>).unwrap();
-    hosts.host(2).group("mixed", Versioned::<2>).unwrap();
-    let versions = || [&upgraded[0], &mixed].map(|group| group.write(()).wait().unwrap());
+    let upgraded =
+        [1, 2].map(|id| hosts.host(id).group("upgraded", Account::<3>::default()).unwrap());
+    let mixed = hosts.host(1).group("mixed", Account::<3>::default()).unwrap();
+    hosts.host(2).group("mixed", Account::<2>::default()).unwrap();
+    let versions =
+        || [&upgraded[0], &mixed].map(|group| group.write(Command::Version).wait().unwrap());
     assert_eq!(versions(), [1, 1]);
 
     hosts.client().raise_group_versions().wait().unwrap();
@@ -315,12 +300,12 @@ fn a_group_is_restored_although_one_of_its_disks_has_been_replaced_meanwhile() {
     hosts.stop(3);
     hosts.remove_with_force(3);
     fs::remove_dir_all(hosts.data(3)).unwrap();
-    hosts.running.insert(3, Runtime::start(hosts.config(3).wait_until_added()).unwrap());
+    hosts.insert(3, Runtime::start(hosts.config(3).wait_until_added()).unwrap());
     hosts.host(1).admin().add(3).wait().unwrap();
 
     let ledgers = hosts.ledgers(GroupConfig::new("a").members([1, 2, 3]));
     assert_eq!(add(&ledgers[0], 10), 11);
-    hosts.until(|| local_total(&ledgers[2]) == Some(11));
+    until(|| local_total(&ledgers[2]) == Some(11));
 }
 
 #[test]
@@ -333,10 +318,10 @@ fn an_initial_member_that_has_lost_the_backup_votes_for_one_that_has_it() {
 
     let group = GroupConfig::new("a").members([1, 2]).restore(&backup);
     hosts.ledger(2, group.clone());
-    hosts.until(|| hosts.host(1).all_groups().wait().unwrap().len() == 2);
+    until(|| hosts.host(1).all_groups().wait().unwrap().len() == 2);
     hosts.stop(2);
     let ledger = hosts.ledger(1, group);
-    hosts.until(|| hosts.info("a").phase == GroupPhase::Live);
+    until(|| hosts.info("a").phase == GroupPhase::Live);
 
     hosts.run(2);
     hosts.ledger(2, "a");

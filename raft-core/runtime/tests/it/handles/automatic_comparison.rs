@@ -1,7 +1,5 @@
 //! The comparisons that a leader starts without being asked.
 
-#![expect(clippy::disallowed_types, reason = "the order of a hash table is the subject")]
-
 use std::{
     collections::{HashMap, HashSet},
     time::Duration,
@@ -13,15 +11,17 @@ use raft_runtime::{
     Applying, Config, Encoding, Format, Handle, Health, Machine, Plain, Replicated,
     machines::{Kv, KvCommand},
     start, start_with_format,
-    transport::InProcess,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{
-    cluster::{Cluster, Command, LONG_TIMEOUT, Ledger, Query},
-    comparison::server_metric,
+use super::{
+    cluster::Cluster,
+    comparison::{metric, server_metric},
     hosts::Hosts,
-    log::Log,
+};
+use crate::{
+    harness::{LONG_TIMEOUT, Log, Network, Site, quick_elections, until},
+    machines::ledger::{Command, Ledger, Query},
 };
 
 /// Longer than the pause before the first comparison of a leader.
@@ -123,7 +123,9 @@ impl Machine for Tickets {
 
 /// A custom format that lists a hash set, which a restore clears and so leaves in its order.
 #[derive(Default)]
-struct Listed<const HAS_CHECKSUM: bool> {
+struct Listed {
+    /// Whether a snapshot has a checksum of the list, and a restore builds a new set.
+    has_checksum: bool,
     items: HashSet<u8>,
     /// The first items in the order of the set, if a command has asked for them. This is a mistake.
     picked: [u8; 8],
@@ -135,7 +137,7 @@ enum Listing {
     Pick,
 }
 
-impl<const HAS_CHECKSUM: bool> Machine for Listed<HAS_CHECKSUM> {
+impl Machine for Listed {
     type Command = Listing;
     type Reply = ();
     type Query = ();
@@ -153,7 +155,7 @@ impl<const HAS_CHECKSUM: bool> Machine for Listed<HAS_CHECKSUM> {
     fn query(&self, (): ()) {}
 }
 
-impl<const HAS_CHECKSUM: bool> Format for Listed<HAS_CHECKSUM> {
+impl Format for Listed {
     type Capture = std::iter::Once<Bytes>;
 
     fn write_command(listing: &Listing, out: &mut Vec<u8>) -> Result<(), FormatError> {
@@ -175,12 +177,13 @@ impl<const HAS_CHECKSUM: bool> Format for Listed<HAS_CHECKSUM> {
 
     fn capture(&self) -> Result<Self::Capture, FormatError> {
         let items: Vec<u8> = self.items.iter().copied().collect();
-        let checksum = if HAS_CHECKSUM { raft_core::chunk::SnapshotDigest::of(&items) } else { 0 };
+        let checksum =
+            if self.has_checksum { raft_core::chunk::SnapshotDigest::of(&items) } else { 0 };
         Ok(std::iter::once([&checksum.to_le_bytes()[..], &self.picked, &items].concat().into()))
     }
 
     fn restore(&mut self, _: u32, state: Bytes) -> Result<(), FormatError> {
-        if HAS_CHECKSUM {
+        if self.has_checksum {
             self.items = HashSet::new();
         }
         self.items.clear();
@@ -223,16 +226,10 @@ pub(crate) fn start_here<M>(configure: fn(Config) -> Config) -> [Handle<M>; 3]
 where
     M: Replicated + Default + Serialize + DeserializeOwned + Send,
 {
-    let network = InProcess::default();
+    let site = Site::new(3, Network::InProcess).with(quick_elections);
     [1, 2, 3].map(|id| {
-        let config = Config::new()
-            .id(id)
-            .in_memory()
-            .transport(network.clone())
-            .peers([(1, "a:1"), (2, "b:1"), (3, "c:1")])
-            .election_timeout(Duration::from_millis(200))
-            .call_timeout(LONG_TIMEOUT)
-            .executor(tokio::runtime::Handle::current());
+        let config = site.config_without_directory(id).in_memory();
+        let config = config.executor(tokio::runtime::Handle::current());
         start(configure(config), M::default()).unwrap()
     })
 }
@@ -295,11 +292,11 @@ fn the_order_within_a_plain_state_is_compared() {
 
 #[test]
 fn a_custom_format_is_blamed_for_other_bytes_but_not_for_their_order() {
-    let cluster = Cluster::<Listed<false>>::start(3, start_with_format);
+    let cluster = Cluster::<Listed>::start(3, start_with_format);
     (1..=3).for_each(|id| cluster.await_health(id, Health::Ready));
     cluster.server(1).write(Listing::Fill).wait().unwrap();
     let filled = server_metric(&cluster.server(1), "applied_index");
-    cluster.until(|| compared_index(&cluster.server(1)) > filled);
+    until(|| compared_index(&cluster.server(1)) > filled);
     assert_eq!(server_metric(&cluster.server(1), "replicas_differ"), 0);
 
     await_split(&cluster, Listing::Pick);
@@ -307,11 +304,13 @@ fn a_custom_format_is_blamed_for_other_bytes_but_not_for_their_order() {
 
 #[test]
 fn not_even_an_operator_blames_a_format_whose_digest_changes_in_a_reload() {
-    let cluster = Cluster::<Listed<true>>::start(3, start_with_format);
+    let cluster = Cluster::<Listed>::start(3, |config, listed| {
+        start_with_format(config, Listed { has_checksum: true, ..listed })
+    });
     (1..=3).for_each(|id| cluster.await_health(id, Health::Ready));
     cluster.server(1).write(Listing::Fill).wait().unwrap();
 
-    cluster.until(|| {
+    until(|| {
         let comparison = cluster.server(1).admin().compare().wait().unwrap();
         assert!(!comparison.has_difference(), "{comparison}");
         comparison.to_string().contains("equal states have different digests")
@@ -330,18 +329,18 @@ fn a_replica_that_has_lost_a_field_in_a_restart_is_named_without_another_command
     // Only the third server takes a snapshot. No ticket follows it, because a replay that reaches other
     // values would stop that server before any comparison.
     leader.write(true).wait().unwrap();
-    cluster.stop(3).unwrap();
-    let peers: Vec<_> = (1..=3).map(|id| (id, cluster.address(id))).collect();
+    cluster.stop(3);
+    let peers = cluster.peers();
     cluster
         .run_with(3, |config| config.peers(peers).options(|options| options.snapshot_entries = 4));
     let snapshots = || server_metric(&cluster.server(3), "snapshots_total");
-    cluster.until(|| leader.write(false).wait().is_ok() && snapshots() > 2);
+    until(|| leader.write(false).wait().is_ok() && snapshots() > 2);
 
     // It misses a command, after which the others are compared.
-    cluster.stop(3).unwrap();
+    cluster.stop(3);
     leader.write(true).wait().unwrap();
     let applied = server_metric(&leader, "applied_index");
-    cluster.until(|| compared_index(&leader) >= applied);
+    until(|| compared_index(&leader) >= applied);
     assert_eq!(server_metric(&leader, "replicas_differ"), 0);
 
     cluster.run(3);
@@ -369,7 +368,7 @@ fn a_cluster_without_new_commands_is_not_compared_again() {
     let cluster = Cluster::ledger(3);
     let server = cluster.server(1);
     server.write(Command::Add(1)).wait().unwrap();
-    cluster.until(|| compared_index(&server) > 0);
+    until(|| compared_index(&server) > 0);
 
     let compared = compared_index(&server);
     server.sleep(2 * AFTER_FIRST_PAUSE).wait().unwrap();
@@ -384,7 +383,7 @@ fn a_named_group_is_compared_while_it_is_awake_and_is_not_woken_for_that() {
     let ledgers = [1, 2, 3].map(|id| hosts.host(id).group("b", Ledger::default()).unwrap());
     let differing = || {
         let page = hosts.host(1).metrics().wait().unwrap();
-        crate::comparison::metric(&page, "differing_groups")
+        metric(&page, "differing_groups")
     };
 
     let session = ledgers[0].session(LONG_TIMEOUT).wait().unwrap();
@@ -396,12 +395,12 @@ fn a_named_group_is_compared_while_it_is_awake_and_is_not_woken_for_that() {
 
     // An election on a busy host wakes a group, so the check may need another attempt.
     let stays_idle = |_| {
-        hosts.until(|| hosts.is_idle());
+        until(|| hosts.is_idle());
         (0..100).all(|_| pickers[0].sleep(STEP).wait().is_ok() && hosts.is_idle())
     };
     assert!((0..8).any(stays_idle));
 
-    hosts.until(|| pickers[0].write(50).wait().is_err() && differing() == 1);
+    until(|| pickers[0].write(50).wait().is_err() && differing() == 1);
 }
 
 #[tokio::test]

@@ -1,7 +1,5 @@
 //! Errors and panics in the application's code, and calls that must behave alike on every handle.
 
-#![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "queries take real time")]
-
 use std::{
     collections::HashMap,
     sync::atomic::{AtomicU64, Ordering::SeqCst},
@@ -15,7 +13,8 @@ use raft_runtime::{
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
-use crate::cluster::{Cluster, SHORT_TIMEOUT};
+use super::cluster::Cluster;
+use crate::harness::SHORT_TIMEOUT;
 
 static SLOW_EVALUATIONS: AtomicU64 = AtomicU64::new(0);
 
@@ -236,7 +235,7 @@ fn a_command_that_fails_on_every_server_can_be_skipped() {
     let entry = status.failed_entry.unwrap();
     client.admin().skip(entry.index, entry.digest).wait().unwrap();
     for id in 1..=3 {
-        let _ends_with_the_skip = cluster.stop(id);
+        let _ends_with_the_skip = cluster.try_stop(&[id]);
         cluster.run(id);
     }
     assert_eq!(cluster.client(1).write(Faulty::Fine).wait().unwrap(), Faulty::Fine);
@@ -256,7 +255,7 @@ fn a_state_that_cannot_be_read_back_keeps_its_log_and_gives_no_backup() {
 
     let error = server.admin().backup_to(Vec::new()).wait().unwrap_err();
     assert!(error.to_string().contains("cannot be read back"), "{error}");
-    cluster.stop(1).unwrap();
+    cluster.stop(1);
     let backup = cluster.path("backup");
     let error = Maintenance::new().backup(cluster.data(1), backup, Serde(Mirror::default()));
     assert!(error.unwrap_err().to_string().contains("cannot be read back"));

@@ -2,7 +2,11 @@
 
 use raft_runtime::{Applying, ClientConfig, Error, Health, Machine};
 
-use crate::cluster::{Cluster, Command, Ledger, Query, SHORT_TIMEOUT};
+use super::cluster::Cluster;
+use crate::{
+    harness::{SHORT_TIMEOUT, until},
+    machines::ledger::{Command, Ledger, Query},
+};
 
 #[test]
 fn one_handle_carries_thousands_of_concurrent_writes() {
@@ -59,12 +63,12 @@ fn a_client_rejects_a_new_cluster_at_the_same_address() {
     let client = cluster.client(1);
     client.write(Command::Add(1)).wait().unwrap();
 
-    cluster.stop(1).unwrap();
+    cluster.stop(1);
     std::fs::remove_dir_all(cluster.data(1)).unwrap();
     cluster.run(1);
     assert_eq!(cluster.server(1).write(Command::Add(5)).wait().unwrap(), 5);
 
-    cluster.until(|| {
+    until(|| {
         let error = client.read(Query::Total).timeout(SHORT_TIMEOUT).wait().unwrap_err();
         error.to_string().contains("bootstrapped separately")
     });
@@ -78,7 +82,10 @@ fn a_request_that_the_servers_cannot_decode_is_rejected() {
         Enter,
         ResetIn(u64),
         Ignore(String),
+        Version,
+        ReportVersion,
         Panic,
+        PanicInNeeds,
         Added,
     }
 
@@ -86,6 +93,9 @@ fn a_request_that_the_servers_cannot_decode_is_rejected() {
     enum NewerQuery {
         Total,
         Present,
+        Fail,
+        Panic,
+        PanicInScope,
         Added,
     }
 

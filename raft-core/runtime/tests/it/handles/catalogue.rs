@@ -2,9 +2,10 @@
 
 use raft_runtime::{Error, GroupConfig, GroupInfo, GroupPhase, Health, NodeId};
 
+use super::hosts::{Hosts, local_total, with_snapshots, write_and_close};
 use crate::{
-    cluster::{Command, LONG_TIMEOUT, Query, SHORT_TIMEOUT},
-    hosts::{Hosts, add, local_total, with_snapshots, write_and_close},
+    harness::{LONG_TIMEOUT, SHORT_TIMEOUT, until},
+    machines::ledger::{Command, Query, add},
 };
 
 fn ids<const N: usize>(ids: [u64; N]) -> Vec<NodeId> {
@@ -21,11 +22,11 @@ fn a_client_lists_all_groups_with_their_members() {
     let ledgers = hosts.ledgers("b");
     add(&ledgers[0], 1);
     hosts.ledger(1, GroupConfig::new("a").members([1, 2]));
-    hosts.until(|| ledgers[0].admin().remove(2).wait().is_ok());
+    until(|| ledgers[0].admin().remove(2).wait().is_ok());
     hosts.stop(3);
 
     let client = hosts.client();
-    hosts.until(|| {
+    until(|| {
         let groups = client.all_groups().wait().unwrap();
         groups.len() == 2 && groups[1].voters == ids([1, 3]) && groups[1].unavailable == ids([3])
     });
@@ -42,7 +43,7 @@ fn a_list_of_many_groups_has_several_pages() {
         hosts.ledger(1, name);
     }
 
-    hosts.until(|| all_groups(&hosts).iter().map(|group| &group.name).eq(&names));
+    until(|| all_groups(&hosts).iter().map(|group| &group.name).eq(&names));
 }
 
 #[test]
@@ -82,8 +83,8 @@ fn a_name_is_created_again_when_its_last_leftover_is_deleted() {
     let hosts = Hosts::start(3, |config| config);
     let ledgers = hosts.ledgers("a");
     add(&ledgers[0], 5);
-    hosts.until(|| local_total(&ledgers[2]) == Some(5));
-    hosts.until(|| ledgers[0].admin().remove(3).wait().is_ok());
+    until(|| local_total(&ledgers[2]) == Some(5));
+    until(|| ledgers[0].admin().remove(3).wait().is_ok());
     (1..=2).for_each(|id| hosts.host(id).delete("a").wait().unwrap());
 
     let [ledger, _] = [1, 2].map(|id| hosts.ledger(id, GroupConfig::new("a").members([1, 2])));
@@ -109,7 +110,7 @@ fn a_host_is_removed_only_if_its_groups_can_do_without_it() {
     let group = GroupConfig::new("a").members([1, 4, 5]);
     let [ledger, ..] = [1, 4, 5].map(|id| hosts.ledger(id, group.clone()));
     add(&ledger, 1);
-    hosts.until(|| (1..=5).all(|id| hosts.has_health(id, Health::Ready)));
+    until(|| (1..=5).all(|id| hosts.has_health(id, Health::Ready)));
     let admin = hosts.host(1).admin();
     let is_declined = |id: u64, text: &str| match admin.remove(id).wait() {
         Err(Error::Declined(reason)) => reason.contains(text),
@@ -118,9 +119,9 @@ fn a_host_is_removed_only_if_its_groups_can_do_without_it() {
     assert!(is_declined(4, "is a member of the groups `a`"));
 
     hosts.stop(4);
-    hosts.until(|| admin.remove(4).wait().is_ok());
+    until(|| admin.remove(4).wait().is_ok());
     hosts.stop(5);
-    hosts.until(|| is_declined(5, "the groups `a` have no quorum without"));
+    until(|| is_declined(5, "the groups `a` have no quorum without"));
 
     hosts.remove_with_force(5);
     assert_eq!(admin.members().wait().unwrap().len(), 3);
@@ -131,7 +132,7 @@ fn a_name_is_created_again_with_a_host_that_was_down_during_the_deletion() {
     let mut hosts = Hosts::start(3, with_snapshots);
     let old = hosts.ledgers("a");
     add(&old[0], 5);
-    hosts.until(|| local_total(&old[2]) == Some(5));
+    until(|| local_total(&old[2]) == Some(5));
 
     hosts.stop(3);
     hosts.host(1).delete_group("a").wait().unwrap();

@@ -1,7 +1,5 @@
 //! The comparison of replicas whose state is in memory.
 
-#![expect(clippy::disallowed_types, reason = "the order of a hash table must not be a difference")]
-
 use std::{
     cell::Cell,
     collections::{HashMap, HashSet},
@@ -15,14 +13,13 @@ use raft_runtime::{
     LogIndex, Machine, Never, NodeId, NotCompared, ReadLevel, Replicated,
     machines::{Kv, KvCommand},
     start, start_with_format,
-    transport::InProcess,
 };
 use serde::{Deserialize, Serialize, Serializer};
 
+use super::{automatic_comparison::start_here, cluster::Cluster, hosts::Hosts};
 use crate::{
-    cluster::{Cluster, Command, LONG_TIMEOUT, SHORT_TIMEOUT},
-    hosts::Hosts,
-    log::Log,
+    harness::{LONG_TIMEOUT, Log, SHORT_TIMEOUT, until},
+    machines::ledger::Command,
 };
 
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -168,7 +165,7 @@ fn hash_tables_are_no_difference_under_load_or_after_a_restart() {
     });
     agrees_under_load(&cluster, |item| item);
 
-    cluster.stop(2).unwrap();
+    cluster.stop(2);
     cluster.run(2);
     assert!(!compare_all(&cluster.server(1)).has_difference());
 }
@@ -190,11 +187,11 @@ fn a_diverged_leader_is_named_and_steps_down_until_it_agrees_again() {
     let comparison = compare_all(&cluster.client(good));
     assert_eq!(comparison.diverged(), [NodeId(bad)], "{comparison}");
     cluster.await_health(bad, Health::Diverged);
-    cluster.until(|| cluster.leader() != bad);
+    until(|| cluster.leader() != bad);
     cluster.await_health(good, Health::Ready);
 
     let named = format!("peer_diverged{{peer=\"{bad}\"}}");
-    cluster.until(|| server_metric(&cluster.server(good), &named) == 1);
+    until(|| server_metric(&cluster.server(good), &named) == 1);
     assert_eq!(server_metric(&cluster.server(good), "diverged"), 0);
     for (name, value) in [("diverged", 1), ("replicas_differ", 1), ("live", 1), ("ready", 0)] {
         assert_eq!(server_metric(&cluster.server(bad), name), value, "{name}");
@@ -225,7 +222,7 @@ fn a_diverged_follower_serves_no_read_but_keeps_voting() {
     assert_diverged(cluster.server(3).read(Bug::Check).level(ReadLevel::Local).wait());
 
     // Without a majority of equal digests, the replica that is known to differ discredits no other.
-    cluster.stop(2).unwrap();
+    cluster.stop(2);
     assert_eq!(compare(&cluster.server(1)).majority, None);
     cluster.server(3).write(2).wait().unwrap();
     cluster.await_health(1, Health::Ready);
@@ -243,17 +240,16 @@ fn a_restart_does_not_hide_a_diverged_replica_and_a_new_disk_repairs_it() {
     // The second snapshot begins after the drift, and the third shows that the second is durable.
     let snapshots = |cluster: &Cluster<Stock>| server_metric(&cluster.server(3), "snapshots_total");
     let before = snapshots(&cluster);
-    cluster.until(|| cluster.server(1).write(2).wait().is_ok() && snapshots(&cluster) > before + 2);
+    until(|| cluster.server(1).write(2).wait().is_ok() && snapshots(&cluster) > before + 2);
     assert_eq!(compare_all(&cluster.server(1)).diverged(), [NodeId(3)]);
 
-    cluster.stop(3).unwrap();
-    cluster
-        .until(|| compare(&cluster.server(1)).replicas[2].digest == Err(NotCompared::Unreachable));
+    cluster.stop(3);
+    until(|| compare(&cluster.server(1)).replicas[2].digest == Err(NotCompared::Unreachable));
     cluster.run(3);
     cluster.await_health(3, Health::Diverged);
     assert_eq!(compare_all(&cluster.server(1)).diverged(), [NodeId(3)]);
 
-    cluster.stop(3).unwrap();
+    cluster.stop(3);
     admin.remove(3).wait().unwrap();
     std::fs::remove_dir_all(cluster.data(3)).unwrap();
     let seed = cluster.address(1);
@@ -285,18 +281,18 @@ fn without_a_majority_all_reject_calls_even_after_a_restart_until_one_state_is_c
     assert_diverged(session.write(2).wait());
     assert_eq!(client.health().wait().unwrap(), Health::Diverged);
 
-    (1..=3).for_each(|id| cluster.stop(id).unwrap());
+    (1..=3).for_each(|id| cluster.stop(id));
     for id in 1..=3 {
         cluster.run(id);
         assert_diverged(cluster.server(id).read(Bug::Check).level(ReadLevel::Local).wait());
     }
 
     let admin = client.admin();
-    cluster.until(|| admin.transfer_to(1).wait().is_ok());
+    until(|| admin.transfer_to(1).wait().is_ok());
     admin.raise_version().wait().unwrap();
     admin.backup_to(Vec::new()).wait().unwrap();
     for id in [3, 2] {
-        cluster.until(|| admin.remove(id).wait().is_ok());
+        until(|| admin.remove(id).wait().is_ok());
     }
     compare_all(&cluster.server(1));
     cluster.await_health(1, Health::Ready);
@@ -306,9 +302,9 @@ fn without_a_majority_all_reject_calls_even_after_a_restart_until_one_state_is_c
 #[test]
 fn a_voter_that_returns_decides_between_two_replicas_that_differ() {
     let mut cluster = stocked(start);
-    cluster.stop(3).unwrap();
+    cluster.stop(3);
     inject(&cluster.server(2), Bug::Drift(1));
-    cluster.until(|| compare(&cluster.server(1)).has_difference());
+    until(|| compare(&cluster.server(1)).has_difference());
     (1..=2).for_each(|id| cluster.await_health(id, Health::Diverged));
 
     cluster.run(3);
@@ -325,7 +321,7 @@ fn a_named_group_without_a_majority_rejects_calls_after_a_restart_of_all_hosts()
     compare_all(&stocks[0]);
     inject(&stocks[1], Bug::Drift(1));
     compare_all(&stocks[0]);
-    (1..=2).for_each(|id| hosts.until(|| hosts.has_health(id, Health::Degraded)));
+    (1..=2).for_each(|id| until(|| hosts.has_health(id, Health::Degraded)));
     assert_diverged(stocks[0].write(1).wait());
 
     (1..=2).for_each(|id| hosts.stop(id));
@@ -335,7 +331,7 @@ fn a_named_group_without_a_majority_rejects_calls_after_a_restart_of_all_hosts()
 
     // The restart has undone the drift.
     assert!(!compare_all(&stocks[0]).has_difference());
-    hosts.until(|| stocks[1].write(1).wait().is_ok());
+    until(|| stocks[1].write(1).wait().is_ok());
 }
 
 #[test]
@@ -344,7 +340,7 @@ fn a_panic_in_a_digest_only_leaves_its_replica_out() {
     inject(&cluster.server(2), Bug::Poison(true));
 
     let panicked = Err(NotCompared::Failed("it panicked: this panic is part of the test".into()));
-    cluster.until(|| compare(&cluster.server(1)).replicas[1].digest == panicked);
+    until(|| compare(&cluster.server(1)).replicas[1].digest == panicked);
     cluster.server(2).write(2).wait().unwrap();
     cluster.await_health(2, Health::Ready);
 
@@ -358,7 +354,7 @@ fn a_replica_with_other_code_and_a_witness_are_not_compared() {
     let seed = [cluster.address(1)];
     let config = Config::new().id(4).in_memory().listen("127.0.0.1:0").join(seed);
     let upgraded = start(config.call_timeout(LONG_TIMEOUT), Stock::<2>::default()).unwrap();
-    cluster.until(|| upgraded.health().wait().unwrap() == Health::Ready);
+    until(|| upgraded.health().wait().unwrap() == Health::Ready);
     inject(&upgraded, Bug::Drift(1));
 
     let peers = [(1, cluster.address(1))];
@@ -369,7 +365,7 @@ fn a_replica_with_other_code_and_a_witness_are_not_compared() {
     let change = ConfigChange { expect: None, action, force: false };
     admin.change(change).wait().unwrap();
 
-    cluster.until(|| {
+    until(|| {
         let comparison = compare(&cluster.server(1));
         assert!(!comparison.has_difference(), "{comparison}");
         assert_eq!(comparison.replicas[4].digest, Err(NotCompared::Witness));
@@ -385,7 +381,7 @@ fn a_replica_whose_state_machine_has_stopped_is_not_waited_for() {
     server.write(Command::Add(1)).wait().unwrap();
     assert!(compare(&server).is_complete());
 
-    cluster.until(|| {
+    until(|| {
         server.write(Command::Panic).timeout(SHORT_TIMEOUT).wait().unwrap_err();
         server.health().wait().unwrap() == Health::Failed
     });
@@ -395,19 +391,7 @@ fn a_replica_whose_state_machine_has_stopped_is_not_waited_for() {
 #[tokio::test]
 async fn a_periodic_comparison_names_the_replica_in_the_log_of_each_server() {
     let log = Log::capture();
-    let network = InProcess::default();
-    let servers = [1, 2, 3].map(|id| {
-        let config = Config::new()
-            .id(id)
-            .in_memory()
-            .transport(network.clone())
-            .peers([(1, "a:1"), (2, "b:1"), (3, "c:1")])
-            .election_timeout(Duration::from_millis(200))
-            .call_timeout(LONG_TIMEOUT)
-            .compare_interval(INTERVAL)
-            .executor(tokio::runtime::Handle::current());
-        start(config, Stock::<1>::default()).unwrap()
-    });
+    let servers = start_here::<Stock>(|config| config.compare_interval(INTERVAL));
     servers[2].write(1).await.unwrap();
     servers[2].read(Bug::Drift(1)).level(ReadLevel::Local).await.unwrap();
 
@@ -440,12 +424,12 @@ fn an_idle_named_group_is_compared_once_after_a_change_and_then_left_alone() {
     let session = stocks[0].session(LONG_TIMEOUT).wait().unwrap();
     session.write(1).wait().unwrap();
     session.close().wait().unwrap();
-    hosts.until(|| stocks[1].health().wait().unwrap() == Health::Diverged);
+    until(|| stocks[1].health().wait().unwrap() == Health::Diverged);
 
     let diverged = |id| hosts.groups(id).iter().map(|group| group.is_diverged).collect::<Vec<_>>();
     assert_eq!([diverged(1), diverged(2)], [[false, false], [false, true]]);
     let host_metric = |id, name| metric(&hosts.host(id).metrics().wait().unwrap(), name);
-    hosts.until(|| host_metric(1, "differing_groups") == 1);
+    until(|| host_metric(1, "differing_groups") == 1);
     assert_eq!([1, 2].map(|id| host_metric(id, "diverged_groups")), [0, 1]);
 
     // An election on a busy host appends an entry, so the check may need another attempt.
@@ -454,7 +438,7 @@ fn an_idle_named_group_is_compared_once_after_a_change_and_then_left_alone() {
         servers.into_iter().map(|server| server.status.unwrap().applied).collect()
     };
     let stays_idle = |_| {
-        hosts.until(|| hosts.is_idle());
+        until(|| hosts.is_idle());
         let before = applied();
         others[0].sleep(50 * INTERVAL).wait().unwrap();
         applied() == before && hosts.is_idle()
@@ -462,13 +446,13 @@ fn an_idle_named_group_is_compared_once_after_a_change_and_then_left_alone() {
     assert!((0..8).any(stays_idle), "the log keeps growing");
 
     let admin = hosts.client().handle::<Stock>("stock").unwrap().admin();
-    hosts.until(|| admin.remove(2).wait().is_ok());
+    until(|| admin.remove(2).wait().is_ok());
     hosts.host(2).delete("stock").wait().unwrap();
     let rejoined = hosts.host(2).group(GroupConfig::new("stock").join(), Stock::<1>::default());
     let rejoined = rejoined.unwrap();
-    hosts.until(|| rejoined.health().wait().is_ok_and(Health::is_ready));
+    until(|| rejoined.health().wait().is_ok_and(Health::is_ready));
 
     let comparison = compare_all(&rejoined);
     assert!(comparison.replicas.len() == 3 && !comparison.has_difference(), "{comparison}");
-    hosts.until(|| (1..=3).all(|id| host_metric(id, "differing_groups") == 0));
+    until(|| (1..=3).all(|id| host_metric(id, "differing_groups") == 0));
 }

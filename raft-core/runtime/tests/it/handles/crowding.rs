@@ -9,7 +9,7 @@ use raft_runtime::{
     store::{MemoryFs, Storage, StorageOptions},
 };
 
-use crate::cluster::Ledger;
+use crate::machines::ledger::Ledger;
 
 const STEP_MS: u64 = 10;
 /// The kind of the frames with Raft messages, and the size of a frame's header.

@@ -18,10 +18,10 @@ use raft_runtime::{
 };
 use tempfile::TempDir;
 
+use super::hosts::{Hosts, local_total, members, with_snapshots, write_and_close};
 use crate::{
-    cluster::{Command, LONG_TIMEOUT, Ledger, Query, SHORT_TIMEOUT},
-    hosts::{Hosts, local_total, members, with_snapshots, write_and_close},
-    recovery::contents,
+    harness::{LONG_TIMEOUT, Network, SHORT_TIMEOUT, contents, until},
+    machines::ledger::{Command, Ledger, Query},
 };
 
 fn machine(_: &str, _: NodeId) -> Result<GroupMachine> {
@@ -37,13 +37,18 @@ fn create(hosts: &Hosts, name: &str, members: &[u64]) -> Vec<Handle<Ledger>> {
     let group = GroupConfig::new(name).members(members.to_vec());
     let ledgers: Vec<_> = members.iter().map(|id| hosts.ledger(*id, group.clone())).collect();
     add(&ledgers[0], 1);
-    hosts.until(|| ledgers.iter().all(|ledger| local_total(ledger) == Some(1)));
+    until(|| ledgers.iter().all(|ledger| local_total(ledger) == Some(1)));
     ledgers
+}
+
+/// Starts hosts without sockets, because each recovery would wait for those of the stopped hosts.
+fn start(count: u64) -> Hosts {
+    Hosts::start_in(Network::InProcess, count, with_snapshots)
 }
 
 /// Returns stopped hosts that all have the group `a`.
 fn stopped(count: u64) -> Hosts {
-    let mut hosts = Hosts::start(count, with_snapshots);
+    let mut hosts = start(count);
     create(&hosts, "a", &Vec::from_iter(1..=count));
     (1..=count).for_each(|id| hosts.stop(id));
     hosts
@@ -51,7 +56,7 @@ fn stopped(count: u64) -> Hosts {
 
 fn recover(hosts: &Hosts, survivors: &[u64]) -> Result<Recovery> {
     let dirs: Vec<_> = survivors.iter().map(|id| hosts.data(*id)).collect();
-    Maintenance::new().group("a").recover(&dirs, Serde(Ledger::default()))
+    hosts.maintenance().group("a").recover(&dirs, Serde(Ledger::default()))
 }
 
 /// Recovers the group with a transport that reaches none of the hosts, as during a partition.
@@ -87,26 +92,26 @@ fn a_recovered_group_waits_for_the_hosts_and_stops_the_replicas_that_return() {
     assert_eq!(add(&ledger, 1), 2);
 
     hosts.run(3);
-    hosts.until(|| hosts.info("a").unavailable == [2, 3].map(NodeId));
+    until(|| hosts.info("a").unavailable == [2, 3].map(NodeId));
     assert!(stop_reason(&hosts.ledger(3, "a")).contains("given up"));
     hosts.host(3).delete("a").wait().unwrap();
 
     let successor = hosts.ledger(3, "a");
-    hosts.until(|| local_total(&successor) == Some(2));
-    hosts.until(|| hosts.info("a").voters == [1, 3].map(NodeId));
+    until(|| local_total(&successor) == Some(2));
+    until(|| hosts.info("a").voters == [1, 3].map(NodeId));
     assert!(!hosts.info("a").is_split);
 }
 
 #[test]
 fn a_needless_recovery_leaves_the_newer_data_of_the_majority_on_disk() {
-    let mut hosts = Hosts::start(3, with_snapshots);
+    let mut hosts = start(3);
     let old = create(&hosts, "a", &[1, 2, 3]).remove(1);
     hosts.stop(1);
     assert_eq!(add(&old, 10), 11);
 
     let declined = recover(&hosts, &[1]).unwrap_err().to_string();
     assert!(declined.contains("the group `a` still serves"), "{declined}");
-    let all = Maintenance::new().recover_groups(&[hosts.data(1)], machine).unwrap_err();
+    let all = hosts.maintenance().recover_groups(&[hosts.data(1)], machine).unwrap_err();
     assert!(all.to_string().contains("while hosts are running"), "{all}");
 
     recover_cut_off(&hosts, 1);
@@ -121,8 +126,8 @@ fn a_needless_recovery_leaves_the_newer_data_of_the_majority_on_disk() {
 
     let directory = TempDir::new().unwrap();
     let file = directory.path().join("backup");
-    Maintenance::new().group("a").backup(hosts.data(2), &file, Serde(Ledger::default())).unwrap();
-    let other = Hosts::start(1, with_snapshots);
+    hosts.maintenance().group("a").backup(hosts.data(2), &file, Serde(Ledger::default())).unwrap();
+    let other = start(1);
     assert_eq!(add(&other.ledger(1, GroupConfig::new("a").restore(file)), 0), 11);
 }
 
@@ -130,7 +135,7 @@ fn a_needless_recovery_leaves_the_newer_data_of_the_majority_on_disk() {
 fn replicas_that_running_hosts_have_not_opened_are_not_lost() {
     let mut hosts = stopped(3);
     (1..=2).for_each(|id| hosts.run(id));
-    hosts.until(|| hosts.info("a").unavailable == [NodeId(3)]);
+    until(|| hosts.info("a").unavailable == [NodeId(3)]);
 
     let declined = recover(&hosts, &[3]).unwrap_err().to_string();
     assert!(declined.contains("still has a majority"), "{declined}");
@@ -156,7 +161,7 @@ fn only_the_first_of_two_separate_recoveries_is_accepted() {
 
 #[test]
 fn a_recovered_leftover_does_not_displace_the_next_generation() {
-    let mut hosts = Hosts::start(3, with_snapshots);
+    let mut hosts = start(3);
     create(&hosts, "a", &[1, 2, 3]);
     hosts.stop(3);
     hosts.host(1).delete_group("a").wait().unwrap();
@@ -165,7 +170,7 @@ fn a_recovered_leftover_does_not_displace_the_next_generation() {
 
     recover_cut_off(&hosts, 3);
     hosts.run(3);
-    hosts.until(|| hosts.groups(3).is_empty());
+    until(|| hosts.groups(3).is_empty());
     assert_eq!(add(&live, 1), 12);
     assert_eq!(hosts.info("a").voters, [1, 2].map(NodeId));
 }
@@ -182,7 +187,7 @@ fn a_group_is_recovered_again_before_its_first_start() {
 
 #[test]
 fn each_group_of_the_surviving_hosts_gets_what_it_needs() {
-    let mut hosts = Hosts::start(5, with_snapshots);
+    let mut hosts = start(5);
     create(&hosts, "missing", &[4, 5]);
     create(&hosts, "intact", &[1, 2, 3]);
     create(&hosts, "deleted", &[1, 2, 3]);
@@ -193,15 +198,15 @@ fn each_group_of_the_surviving_hosts_gets_what_it_needs() {
     hosts.host(2).delete_group("deleted").wait().unwrap();
     create(&hosts, "late", &[2, 3, 4]);
     add(&everywhere, 1);
-    hosts.until(|| local_total(&everywhere) == Some(2));
+    until(|| local_total(&everywhere) == Some(2));
     (2..=5).for_each(|id| hosts.stop(id));
 
     let dirs = [hosts.data(1), hosts.data(2)];
     let before = dirs.each_ref().map(|dir| contents(dir));
-    let plan = Maintenance::new().plan_groups_recovery(&dirs).unwrap();
+    let plan = hosts.maintenance().plan_groups_recovery(&dirs).unwrap();
     assert!(dirs.each_ref().map(|dir| contents(dir)) == before);
 
-    let done = Maintenance::new().recover_groups(&dirs, machine).unwrap();
+    let done = hosts.maintenance().recover_groups(&dirs, machine).unwrap();
     for report in [plan, done] {
         let recovered: Vec<_> =
             report.groups.iter().flat_map(|recovery| recovery.group.clone()).collect();
@@ -216,16 +221,16 @@ fn each_group_of_the_surviving_hosts_gets_what_it_needs() {
         assert_eq!(add(&hosts.ledgers(name)[1], 0), total, "{name}");
     }
     assert!(is_unavailable(&hosts.ledgers("missing")[0]));
-    hosts.until(|| hosts.groups(1).iter().all(|group| group.name != "deleted"));
+    until(|| hosts.groups(1).iter().all(|group| group.name != "deleted"));
 
     hosts.host(1).drain(3).wait().unwrap();
-    hosts.until(|| hosts.info("intact").voters == [1, 2].map(NodeId));
+    until(|| hosts.info("intact").voters == [1, 2].map(NodeId));
     create(&hosts, "new", &[1, 2]);
 }
 
 #[test]
 fn a_group_that_fails_does_not_keep_the_others_down() {
-    let mut hosts = Hosts::start(2, with_snapshots);
+    let mut hosts = start(2);
     create(&hosts, "a", &[1, 2]);
     create(&hosts, "b", &[1, 2]);
     (1..=2).for_each(|id| hosts.stop(id));
@@ -235,13 +240,13 @@ fn a_group_that_fails_does_not_keep_the_others_down() {
         "a" => Err(Error::Config("no database".into())),
         _ => machine(name, host),
     };
-    let error = Maintenance::new().recover_groups(&dirs, without_a).unwrap_err().to_string();
+    let error = hosts.maintenance().recover_groups(&dirs, without_a).unwrap_err().to_string();
     assert!(error.contains("`a`") && error.contains("no database"), "{error}");
     hosts.run(1);
     assert_eq!(add(&hosts.ledger(1, "b"), 1), 2);
 
     hosts.stop(1);
-    let repeated = Maintenance::new().recover_groups(&dirs, machine).unwrap();
+    let repeated = hosts.maintenance().recover_groups(&dirs, machine).unwrap();
     assert_eq!(repeated.hosts, None);
     assert_eq!(repeated.intact, ["b"]);
     hosts.run(1);
@@ -257,11 +262,11 @@ fn a_recovery_of_all_groups_is_repeated_after_any_failed_save() {
 
     for saves in 0.. {
         dirs.iter().zip(&copies).for_each(|(dir, copy)| copy_directory(copy.path(), dir));
-        if failing_after(saves).recover_groups(&dirs, machine).is_ok() {
+        if failing_after(&hosts, saves).recover_groups(&dirs, machine).is_ok() {
             assert_eq!(saves, 10);
             break;
         }
-        assert_eq!(Maintenance::new().recover_groups(&dirs, machine).unwrap().groups.len(), 1);
+        assert_eq!(hosts.maintenance().recover_groups(&dirs, machine).unwrap().groups.len(), 1);
 
         (1..=2).for_each(|id| hosts.run(id));
         let ledgers = hosts.ledgers("a");
@@ -277,7 +282,7 @@ fn a_replica_that_an_interrupted_recovery_has_not_converted_does_not_run() {
     for saves in [3, 4] {
         let mut hosts = stopped(4);
         let dirs = [hosts.data(1), hosts.data(2)];
-        let maintenance = failing_after(saves).group("a");
+        let maintenance = failing_after(&hosts, saves).group("a");
         let unconverted = maintenance.plan_recovery(&dirs).unwrap().survivors[1].id;
         maintenance.recover(&dirs, Serde(Ledger::default())).unwrap_err();
 
@@ -292,8 +297,8 @@ fn a_replica_that_an_interrupted_recovery_has_not_converted_does_not_run() {
     }
 }
 
-fn failing_after(saves: i64) -> Maintenance {
-    Maintenance::new().store(Failing { inner: Files, saves_left: Arc::new(saves.into()) })
+fn failing_after(hosts: &Hosts, saves: i64) -> Maintenance {
+    hosts.maintenance().store(Failing { inner: Files, saves_left: Arc::new(saves.into()) })
 }
 
 /// A store that fails after a number of saves in all directories together.

@@ -9,11 +9,14 @@ use raft_runtime::{
     Applying, Error, GroupConfig, Health, Machine, NodeId, Plain,
     machines::{Counter, CounterCommand},
 };
-use serde::{Deserialize, Serialize};
 
+use super::hosts::{Hosts, local_total, members, with_snapshots, write_and_close};
 use crate::{
-    cluster::{Command, LONG_TIMEOUT, Ledger, Query, SHORT_TIMEOUT},
-    hosts::{Hosts, add, local_total, members, with_snapshots, write_and_close},
+    harness::{LONG_TIMEOUT, SHORT_TIMEOUT, until},
+    machines::{
+        Hooked,
+        ledger::{Command, Ledger, Query, add},
+    },
 };
 
 const SESSION_TTL: Duration = Duration::from_secs(2);
@@ -61,9 +64,9 @@ fn a_replica_moves_to_another_host() {
     }
 
     let third = hosts.ledger(3, "moving");
-    hosts.until(|| local_total(&third) == Some(12) && second.admin().transfer_to(3).wait().is_ok());
-    hosts.until(|| second.admin().remove(1).wait().is_ok());
-    hosts.until(|| hosts.files(1, "group-") > 0);
+    until(|| local_total(&third) == Some(12) && second.admin().transfer_to(3).wait().is_ok());
+    until(|| second.admin().remove(1).wait().is_ok());
+    until(|| hosts.files(1, "group-") > 0);
 
     hosts.host(1).delete("moving").wait().unwrap();
     assert_eq!(hosts.groups(1), []);
@@ -73,8 +76,8 @@ fn a_replica_moves_to_another_host() {
     assert_eq!(add(&third, 1), 13);
 
     let learner = hosts.ledger(1, GroupConfig::new("moving").wait_until_added());
-    hosts.until(|| third.admin().add_learner(1).wait().is_ok());
-    hosts.until(|| local_total(&learner) == Some(13));
+    until(|| third.admin().add_learner(1).wait().is_ok());
+    until(|| local_total(&learner) == Some(13));
 }
 
 #[test]
@@ -117,46 +120,29 @@ fn mistakes_are_reported() {
     ));
 }
 
-/// Blocks in `apply` until the test has passed the barrier twice.
-#[derive(Default, Serialize, Deserialize)]
-struct Slow {
-    #[serde(skip)]
-    barrier: Option<Arc<Barrier>>,
-    /// Whether dropping the state machine blocks too.
-    #[serde(skip)]
-    is_slow_to_drop: bool,
-}
-
-impl Machine for Slow {
-    type Command = ();
-    type Reply = ();
-    type Query = ();
-    type Answer = ();
-
-    fn apply(&mut self, _: &Applying, (): ()) {
-        if let Some(barrier) = &self.barrier {
-            barrier.wait();
-            barrier.wait();
-        }
-    }
-
-    fn query(&self, (): ()) {}
+/// Returns a barrier, and a hook that blocks until the test has passed the barrier twice.
+fn blocking_hook() -> (Arc<Barrier>, impl Fn() + Send + 'static) {
+    let barrier = Arc::new(Barrier::new(2));
+    let shared = Arc::clone(&barrier);
+    let hook = move || {
+        shared.wait();
+        shared.wait();
+    };
+    (barrier, hook)
 }
 
 #[test]
-#[allow(clippy::disallowed_methods, reason = "blocked calls need threads of their own")]
 fn a_slow_or_failed_group_does_not_stall_the_others() {
     let hosts = Hosts::start(1, |config| config);
-    let barrier = Arc::new(Barrier::new(2));
-    let machine = Slow { barrier: Some(barrier.clone()), is_slow_to_drop: false };
-    let slow = hosts.host(1).group("slow", machine).unwrap();
+    let (barrier, hook) = blocking_hook();
+    let slow = hosts.host(1).group("slow", Hooked::in_apply(hook)).unwrap();
     let writer = std::thread::spawn(move || slow.write(()).wait());
     barrier.wait();
 
     let failed = hosts.ledger(1, "failed");
     add(&failed, 1);
     assert!(failed.write(Command::Panic).timeout(SHORT_TIMEOUT).wait().is_err());
-    hosts.until(|| failed.health().wait().unwrap() == Health::Failed);
+    until(|| failed.health().wait().unwrap() == Health::Failed);
 
     assert_eq!(add(&hosts.ledger(1, "sound"), 3), 3);
     assert_eq!(hosts.host(1).health().wait().unwrap(), Health::Degraded);
@@ -165,21 +151,11 @@ fn a_slow_or_failed_group_does_not_stall_the_others() {
     writer.join().unwrap().unwrap();
 }
 
-impl Drop for Slow {
-    fn drop(&mut self) {
-        if self.is_slow_to_drop {
-            self.apply(&Applying::default(), ());
-        }
-    }
-}
-
 #[test]
-#[allow(clippy::disallowed_methods, reason = "blocked calls need threads of their own")]
 fn a_state_machine_that_is_slow_to_drop_does_not_stall_the_others() {
     let hosts = Hosts::start(1, |config| config);
-    let barrier = Arc::new(Barrier::new(2));
-    let machine = Slow { barrier: Some(barrier.clone()), is_slow_to_drop: true };
-    let slow = hosts.host(1).group("slow", machine).unwrap();
+    let (barrier, hook) = blocking_hook();
+    let slow = hosts.host(1).group("slow", Hooked::in_drop(hook)).unwrap();
     slow.read(()).wait().unwrap();
 
     let closer = std::thread::spawn(move || slow.shutdown().wait());
@@ -201,7 +177,7 @@ fn an_idle_group_does_not_keep_the_shared_log_from_being_cleaned_up() {
     for _ in 0..60 {
         busy.write(Command::Ignore("x".repeat(4 << 10))).wait().unwrap();
     }
-    hosts.until(|| add(&busy, 0) == 0 && hosts.files(1, "journal") < 8);
+    until(|| add(&busy, 0) == 0 && hosts.files(1, "journal") < 8);
 
     hosts.stop(1);
     hosts.run(1);
@@ -213,14 +189,14 @@ fn idle_groups_wake_for_requests_and_for_a_lost_or_returning_host() {
     let mut hosts = Hosts::start(3, |config| config.session_ttl(SESSION_TTL));
     let ledgers = hosts.ledgers("a");
     write_and_close(&ledgers[0], Command::Add(1));
-    hosts.until(|| ledgers[0].write(Command::Add(0)).wait().is_ok()); // opens an implicit session
-    hosts.until(|| hosts.is_idle());
-    hosts.until(|| ledgers[1].health().wait().unwrap() == Health::Ready && hosts.is_idle());
+    until(|| ledgers[0].write(Command::Add(0)).wait().is_ok()); // opens an implicit session
+    until(|| hosts.is_idle());
+    until(|| ledgers[1].health().wait().unwrap() == Health::Ready && hosts.is_idle());
     assert_eq!(ledgers[1].read(Query::Total).wait().unwrap(), 1);
-    hosts.until(|| hosts.is_idle());
+    until(|| hosts.is_idle());
 
     let mut leader = None;
-    hosts.until(|| {
+    until(|| {
         leader = hosts.leader();
         leader.is_some()
     });
@@ -229,13 +205,13 @@ fn idle_groups_wake_for_requests_and_for_a_lost_or_returning_host() {
 
     hosts.stop(lost);
     assert_eq!(write_and_close(&ledgers[other], Command::Add(1)), 2);
-    hosts.until(|| hosts.is_idle());
+    until(|| hosts.is_idle());
 
     hosts.run(lost);
     let returned = hosts.ledger(lost, "a");
-    hosts.until(|| hosts.is_idle());
+    until(|| hosts.is_idle());
     assert_eq!(local_total(&returned), Some(2));
-    hosts.until(|| ledgers[other].admin().transfer_to(NodeId(lost)).wait().is_ok());
+    until(|| ledgers[other].admin().transfer_to(NodeId(lost)).wait().is_ok());
 }
 
 #[test]
@@ -250,10 +226,10 @@ fn a_timer_or_a_member_that_never_idles_keeps_its_group_awake() {
 
     let idle =
         |id| hosts.groups(id).into_iter().filter(|group| group.is_idle).map(|group| group.name);
-    hosts.until(|| idle(1).eq(["plain"]) && idle(2).eq(["plain"]));
+    until(|| idle(1).eq(["plain"]) && idle(2).eq(["plain"]));
 
     write_and_close(&timed, Command::ResetIn(1));
-    hosts.until(|| idle(1).eq(["plain", "timed"]) && idle(2).eq(["plain", "timed"]));
+    until(|| idle(1).eq(["plain", "timed"]) && idle(2).eq(["plain", "timed"]));
 }
 
 #[test]
@@ -262,18 +238,18 @@ fn a_reopened_replica_wakes_an_idle_leader_that_it_does_not_know() {
     let group = GroupConfig::new("a").members([1, 2, 3]);
     let [first, _, third] = [1, 2, 3].map(|id| hosts.ledger(id, group.clone()));
     write_and_close(&first, Command::Add(1));
-    hosts.until(|| local_total(&third) == Some(1));
+    until(|| local_total(&third) == Some(1));
     third.shutdown().wait().unwrap();
 
     hosts.ledger(4, "a");
-    hosts.until(|| first.admin().transfer_to(4).wait().is_ok());
+    until(|| first.admin().transfer_to(4).wait().is_ok());
     for _ in 0..3 {
         write_and_close(&first, Command::Add(1));
     }
-    hosts.until(|| hosts.are_idle([1, 2, 4]));
+    until(|| hosts.are_idle([1, 2, 4]));
 
     let third = hosts.ledger(3, group);
-    hosts.until(|| local_total(&third) == Some(4));
+    until(|| local_total(&third) == Some(4));
 }
 
 #[test]
@@ -281,15 +257,15 @@ fn a_replica_that_missed_its_removal_learns_of_it_from_an_idle_group() {
     let hosts = Hosts::start(3, with_snapshots);
     let ledgers = hosts.ledgers("a");
     write_and_close(&ledgers[2], Command::Add(1));
-    hosts.until(|| hosts.is_idle());
+    until(|| hosts.is_idle());
 
     ledgers[2].shutdown().wait().unwrap();
-    hosts.until(|| ledgers[0].admin().remove(3).wait().is_ok());
-    hosts.until(|| hosts.are_idle([1, 2]));
+    until(|| ledgers[0].admin().remove(3).wait().is_ok());
+    until(|| hosts.are_idle([1, 2]));
 
     let removed = hosts.ledger(3, "a");
-    hosts.until(|| removed.health().wait().is_ok_and(|health| health == Health::NotMember));
-    hosts.until(|| hosts.is_idle());
+    until(|| removed.health().wait().is_ok_and(|health| health == Health::NotMember));
+    until(|| hosts.is_idle());
 }
 
 #[test]
@@ -299,8 +275,8 @@ fn a_returning_host_deletes_its_replica_of_a_group_that_was_created_again() {
     let client = hosts.client().handle("a").unwrap();
     assert_eq!(write_and_close(&client, Command::Add(5)), 5);
     // A read wakes the group, so the two conditions cannot be polled together.
-    hosts.until(|| local_total(&ledgers[2]) == Some(5));
-    hosts.until(|| hosts.is_idle());
+    until(|| local_total(&ledgers[2]) == Some(5));
+    until(|| hosts.is_idle());
 
     hosts.stop(3);
     hosts.host(1).delete_group("a").wait().unwrap();
@@ -308,7 +284,7 @@ fn a_returning_host_deletes_its_replica_of_a_group_that_was_created_again() {
     assert_eq!(write_and_close(&client, Command::Add(1)), 1);
 
     hosts.run(3);
-    hosts.until(|| hosts.groups(3).is_empty());
+    until(|| hosts.groups(3).is_empty());
     assert_eq!(hosts.files(3, "group-"), 0);
     assert_eq!(write_and_close(&client, Command::Add(1)), 2);
 }
@@ -318,7 +294,7 @@ fn a_host_that_has_just_started_does_not_create_a_group_that_another_host_has() 
     let mut hosts =
         Hosts::start(2, |config| config.link_timeout(LONG_TIMEOUT).handshake_timeout(LONG_TIMEOUT));
     add(&hosts.ledger(2, GroupConfig::new("a").members([2])), 5);
-    hosts.until(|| hosts.host(1).health().wait().unwrap() == Health::Ready);
+    until(|| hosts.host(1).health().wait().unwrap() == Health::Ready);
     (1..=2).for_each(|id| hosts.stop(id));
 
     // The socket of host 2 accepts the connection, so that host is slow and not known to be down.
@@ -335,7 +311,7 @@ fn a_host_that_has_just_started_does_not_create_a_group_that_another_host_has() 
 fn the_first_host_to_restart_does_not_create_a_group_that_the_others_have() {
     let mut hosts = Hosts::start(3, |config| config);
     add(&hosts.ledger(2, GroupConfig::new("a").members([2])), 5);
-    hosts.until(|| hosts.host(1).health().wait().unwrap() == Health::Ready);
+    until(|| hosts.host(1).health().wait().unwrap() == Health::Ready);
     (1..=3).for_each(|id| hosts.stop(id));
 
     // Host 1 counts the others as down once its handshakes have timed out.
@@ -360,7 +336,7 @@ fn a_group_keeps_little_of_its_log_below_a_snapshot() {
 
     // The commands have filled about 50 segments.
     let mut attempts = 0..500;
-    hosts.until(|| {
+    until(|| {
         assert!(attempts.next().is_some(), "the log has {} files", hosts.files(1, "journal"));
         add(&ledger, 0) == 0 && hosts.files(1, "journal") < 16
     });
@@ -379,7 +355,7 @@ fn many_small_groups_share_the_log_of_their_host() {
 
     // Each command has filled a segment, but is too small to cause a snapshot in a lone group.
     let mut attempts = 0..200;
-    hosts.until(|| {
+    until(|| {
         assert!(attempts.next().is_some(), "the log has {} files", hosts.files(1, "journal"));
         ledgers.iter().all(|ledger| add(ledger, 0) == 0) && hosts.files(1, "journal") < 12
     });
@@ -398,21 +374,21 @@ fn the_leaders_on_a_host_share_the_log_that_they_keep_for_lagging_members() {
     hosts.stop(3);
 
     let ledger = &ledgers[0];
-    hosts.until(|| ledger.admin().transfer_to(1).wait().is_ok());
+    until(|| ledger.admin().transfer_to(1).wait().is_ok());
     for _ in 0..100 {
         ledger.write(Command::Ignore("x".repeat(128 << 10))).wait().unwrap();
     }
 
     // The commands have filled about 50 segments, and the group's share is 4.
     let mut attempts = 0..500;
-    hosts.until(|| {
+    until(|| {
         assert!(attempts.next().is_some(), "the log has {} files", hosts.files(1, "journal"));
         add(ledger, 0) == 1 && hosts.files(1, "journal") < 20
     });
 
     hosts.run(3);
     let lagging = hosts.ledger(3, "g0");
-    hosts.until(|| local_total(&lagging) == Some(1));
+    until(|| local_total(&lagging) == Some(1));
 }
 
 /// Has the requests of a [`Ledger`], but cannot decode its results.

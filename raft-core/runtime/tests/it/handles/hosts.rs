@@ -1,63 +1,40 @@
 //! Hosts of named groups in this process.
 
-use std::{collections::BTreeMap, net::TcpListener, path::PathBuf, time::Duration};
-
 use raft_runtime::{
-    ClientConfig, Config, ConfigAction, ConfigChange, GroupConfig, GroupInfo, GroupStatus, Handle,
-    Health, ReadLevel, Role, Runtime,
+    Config, ConfigAction, ConfigChange, GroupConfig, GroupInfo, GroupStatus, Handle, Health,
+    ReadLevel, Role, Runtime,
 };
-use tempfile::TempDir;
 
-use crate::cluster::{Command, LONG_TIMEOUT, Ledger, Query, SHORT_TIMEOUT};
+use crate::{
+    harness::{
+        LONG_TIMEOUT, Network, SHORT_TIMEOUT, Servers, Site, quick_elections, quick_links, until,
+    },
+    machines::ledger::{Command, Ledger, Query},
+};
 
-/// Hosts whose sockets stay bound while they are down.
-pub(crate) struct Hosts {
-    listeners: BTreeMap<u64, TcpListener>,
-    pub(crate) running: BTreeMap<u64, Runtime>,
-    configure: fn(Config) -> Config,
-    directory: TempDir,
-}
+pub(crate) type Hosts = Servers<Runtime>;
 
 impl Hosts {
     pub(crate) fn stopped(count: u64, configure: fn(Config) -> Config) -> Self {
-        let listeners = (1..=count).map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
-        let listeners = listeners.collect();
-        let directory = TempDir::new().unwrap();
-        Self { listeners, running: BTreeMap::new(), configure, directory }
+        Self::stopped_in(Network::Sockets, count, configure)
+    }
+
+    fn stopped_in(network: Network, count: u64, configure: fn(Config) -> Config) -> Self {
+        Self::on(Site::new(count, network).with(quick_elections).with(quick_links).with(configure))
     }
 
     pub(crate) fn start(count: u64, configure: fn(Config) -> Config) -> Self {
-        let mut hosts = Self::stopped(count, configure);
+        Self::start_in(Network::Sockets, count, configure)
+    }
+
+    pub(crate) fn start_in(network: Network, count: u64, configure: fn(Config) -> Config) -> Self {
+        let mut hosts = Self::stopped_in(network, count, configure);
         (1..=count).for_each(|id| hosts.run(id));
         hosts
     }
 
-    pub(crate) fn address(&self, id: u64) -> String {
-        self.listeners[&id].local_addr().unwrap().to_string()
-    }
-
-    pub(crate) fn data(&self, id: u64) -> PathBuf {
-        self.directory.path().join(format!("n{id}"))
-    }
-
-    pub(crate) fn config(&self, id: u64) -> Config {
-        let config = Config::new()
-            .id(id)
-            .data(self.data(id))
-            .peers(self.listeners.keys().map(|id| (*id, self.address(*id))))
-            .listener(self.listeners[&id].try_clone().unwrap())
-            .election_timeout(Duration::from_millis(200))
-            .link_timeout(Duration::from_secs(1))
-            .call_timeout(LONG_TIMEOUT);
-        (self.configure)(config)
-    }
-
     pub(crate) fn run(&mut self, id: u64) {
-        self.running.insert(id, Runtime::start(self.config(id)).unwrap());
-    }
-
-    pub(crate) fn stop(&mut self, id: u64) {
-        self.running.remove(&id).unwrap().shutdown().wait().unwrap();
+        self.insert(id, Runtime::start(self.config(id)).unwrap());
     }
 
     /// Stops a host, corrupts its data directory, and starts it again.
@@ -72,7 +49,7 @@ impl Hosts {
     }
 
     pub(crate) fn await_ready(&self) {
-        self.until(|| self.running.keys().all(|id| self.has_health(*id, Health::Ready)));
+        until(|| self.ids().all(|id| self.has_health(id, Health::Ready)));
     }
 
     /// Returns the catalogue's description of the group `name`.
@@ -82,7 +59,6 @@ impl Hosts {
     }
 
     /// Makes a host open a ledger for each group that the cluster wants it to open.
-    #[allow(clippy::disallowed_methods, reason = "the loop blocks until its host stops")]
     pub(crate) fn open_wanted(&self, id: u64) {
         let host = self.host(id).clone();
         std::thread::spawn(move || {
@@ -97,11 +73,11 @@ impl Hosts {
     pub(crate) fn remove_with_force(&self, id: u64) {
         let action = ConfigAction::Remove { node: id.into() };
         let change = ConfigChange { expect: None, action, force: true };
-        self.until(|| self.host(1).admin().change(change.clone()).wait().is_ok());
+        until(|| self.host(1).admin().change(change.clone()).wait().is_ok());
     }
 
     pub(crate) fn host(&self, id: u64) -> &Runtime {
-        &self.running[&id]
+        &self[id]
     }
 
     pub(crate) fn ledger(&self, id: u64, group: impl Into<GroupConfig>) -> Handle<Ledger> {
@@ -110,12 +86,11 @@ impl Hosts {
 
     /// Opens a ledger on all running hosts, and returns the handles in the order of their ids.
     pub(crate) fn ledgers(&self, group: impl Into<GroupConfig> + Clone) -> Vec<Handle<Ledger>> {
-        self.running.keys().map(|id| self.ledger(*id, group.clone())).collect()
+        self.ids().map(|id| self.ledger(id, group.clone())).collect()
     }
 
     pub(crate) fn client(&self) -> Runtime {
-        let config = ClientConfig::new([self.address(1)]).link_timeout(Duration::from_secs(1));
-        Runtime::connect_with(config.call_timeout(LONG_TIMEOUT)).unwrap()
+        Runtime::connect_with(self.client_config(1)).unwrap()
     }
 
     pub(crate) fn groups(&self, id: u64) -> Vec<GroupStatus> {
@@ -127,17 +102,8 @@ impl Hosts {
         names.filter(|name| name.to_str().unwrap().starts_with(prefix)).count()
     }
 
-    pub(crate) fn until(&self, mut condition: impl FnMut() -> bool) {
-        let timer = raft_runtime::connect::<Ledger>([self.address(1)]).unwrap();
-        let mut attempts = 0..3_000;
-        while !condition() {
-            assert!(attempts.next().is_some(), "the condition did not become true");
-            timer.sleep(LONG_TIMEOUT / 3_000).wait().unwrap();
-        }
-    }
-
     pub(crate) fn is_idle(&self) -> bool {
-        self.are_idle(self.running.keys().copied())
+        self.are_idle(self.ids())
     }
 
     pub(crate) fn are_idle(&self, hosts: impl IntoIterator<Item = u64>) -> bool {
@@ -146,20 +112,8 @@ impl Hosts {
 
     /// Returns the host that leads the only group.
     pub(crate) fn leader(&self) -> Option<u64> {
-        self.running.keys().copied().find(|id| self.groups(*id)[0].role == Some(Role::Leader))
+        self.ids().find(|id| self.groups(*id)[0].role == Some(Role::Leader))
     }
-}
-
-impl Drop for Hosts {
-    fn drop(&mut self) {
-        for host in self.running.values() {
-            let _ = host.shutdown().wait();
-        }
-    }
-}
-
-pub(crate) fn add(ledger: &Handle<Ledger>, amount: u64) -> u64 {
-    ledger.write(Command::Add(amount)).wait().unwrap()
 }
 
 /// Writes in a session that cannot expire on a busy host, and does not keep the group awake.

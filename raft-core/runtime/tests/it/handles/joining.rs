@@ -7,9 +7,13 @@ use raft_runtime::{
     Admin, Config, ConfigAction, ConfigChange, GroupConfig, Handle, Health, NodeId, Runtime,
 };
 
+use super::{
+    cluster::Cluster,
+    hosts::{Hosts, local_total, with_snapshots},
+};
 use crate::{
-    cluster::{Cluster, Ledger},
-    hosts::{Hosts, add, local_total, with_snapshots},
+    harness::until,
+    machines::ledger::{Ledger, add},
 };
 
 /// The time in which a wrong membership change would be made.
@@ -21,7 +25,7 @@ fn led_by_first(count: u64) -> (Cluster<Ledger>, Admin) {
     let admin = cluster.server(1).admin();
     add(&cluster.server(1), 1);
     (1..=count).for_each(|id| cluster.await_health(id, Health::Ready));
-    cluster.until(|| admin.transfer_to(1).wait().is_ok());
+    until(|| admin.transfer_to(1).wait().is_ok());
     (cluster, admin)
 }
 
@@ -29,8 +33,8 @@ fn led_by_first(count: u64) -> (Cluster<Ledger>, Admin) {
 fn with_stopped_learner() -> (Cluster<Ledger>, Admin) {
     let (mut cluster, admin) = led_by_first(4);
     let demotion = change(ConfigAction::Demote { node: NodeId(4) });
-    cluster.until(|| admin.change(demotion.clone()).wait().is_ok());
-    cluster.stop(4).unwrap();
+    until(|| admin.change(demotion.clone()).wait().is_ok());
+    cluster.stop(4);
     (cluster, admin)
 }
 
@@ -62,7 +66,7 @@ fn run_namesake(cluster: &Cluster<Ledger>, id: u64, directory: &Path) {
 fn a_damaged_joining_server_does_not_displace_a_member_that_is_down() {
     let (mut cluster, admin) = led_by_first(3);
     let before = configuration(&admin);
-    cluster.stop(3).unwrap();
+    cluster.stop(3);
 
     let directory = tempfile::tempdir().unwrap();
     run_namesake(&cluster, 3, directory.path());
@@ -90,19 +94,19 @@ fn a_server_whose_id_was_added_without_a_disk_joins() {
     admin.change(change(addition)).wait().unwrap();
 
     cluster.run(4);
-    cluster.until(|| configuration(&admin).is_voter(node));
+    until(|| configuration(&admin).is_voter(node));
 }
 
 /// Stops and damages server 10, whose join the limit of nine voters has held up, and makes room for it.
 fn with_interrupted_join() -> (Cluster<Ledger>, Admin) {
     let (mut cluster, admin) = led_by_first(9);
     cluster.run(10);
-    cluster.until(|| local_total(&cluster.server(10)) == Some(1));
+    until(|| local_total(&cluster.server(10)) == Some(1));
     observe(&cluster.server(10));
 
-    cluster.stop(10).unwrap();
+    cluster.stop(10);
     corrupt(&cluster.data(10));
-    cluster.until(|| admin.remove(9).wait().is_ok());
+    until(|| admin.remove(9).wait().is_ok());
     (cluster, admin)
 }
 
@@ -122,7 +126,7 @@ fn a_joining_server_that_has_lost_its_record_becomes_a_voter() {
     std::fs::remove_file(cluster.data(10).join("MEMBERS")).unwrap();
 
     cluster.run(10);
-    cluster.until(|| configuration(&admin).is_voter(NodeId(10)));
+    until(|| configuration(&admin).is_voter(NodeId(10)));
 }
 
 /// Adds and removes server `id`, whose directory shows only that it has begun to join.
@@ -130,7 +134,7 @@ fn add_and_remove_unnoticed(cluster: &mut Cluster<Ledger>, admin: &Admin, id: u6
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     cluster.run_with(id, |config| config.join([silent.local_addr().unwrap().to_string()]));
     observe(&cluster.server(id));
-    cluster.stop(id).unwrap();
+    cluster.stop(id);
 
     // Only a copy of the directory learns of the addition.
     let copy = tempfile::tempdir().unwrap();
@@ -140,11 +144,11 @@ fn add_and_remove_unnoticed(cluster: &mut Cluster<Ledger>, admin: &Admin, id: u6
     }
     let seed = cluster.address(1);
     cluster.run_with(id, |config| config.data(copy.path()).join([seed]));
-    cluster.until(|| configuration(admin).is_voter(NodeId(id)));
-    cluster.stop(id).unwrap();
-    cluster.until(|| admin.remove(id).wait().is_ok());
+    until(|| configuration(admin).is_voter(NodeId(id)));
+    cluster.stop(id);
+    until(|| admin.remove(id).wait().is_ok());
     // The old leader would keep sending its log to the removed server for a while.
-    cluster.until(|| admin.transfer_to(2).wait().is_ok());
+    until(|| admin.transfer_to(2).wait().is_ok());
 }
 
 #[test]
@@ -160,9 +164,9 @@ fn a_removed_server_that_has_not_recorded_its_addition_stays_out() {
 #[test]
 fn a_removed_server_does_not_rely_on_a_member_that_has_missed_the_removal() {
     let (mut cluster, admin) = led_by_first(5);
-    cluster.stop(5).unwrap();
+    cluster.stop(5);
     add_and_remove_unnoticed(&mut cluster, &admin, 6);
-    (1..=4).for_each(|id| cluster.stop(id).unwrap());
+    (1..=4).for_each(|id| cluster.stop(id));
 
     // The first attempt of server 6 times out while only the outdated server 5 is running.
     let seed = cluster.address(5);
@@ -187,16 +191,16 @@ fn the_claim_of_a_replica_does_not_undo_its_removal() {
     let config = Config::new().id(10).data(hosts.data(10)).listen("127.0.0.1:0");
     let tenth = Runtime::start(config.join([hosts.address(1)])).unwrap();
     let learner = tenth.group(GroupConfig::new("a").join(), Ledger::default()).unwrap();
-    hosts.until(|| local_total(&learner) == Some(1));
+    until(|| local_total(&learner) == Some(1));
 
-    hosts.until(|| admin.remove(10).wait().is_ok());
+    until(|| admin.remove(10).wait().is_ok());
     observe(&ledgers[0]);
     assert!(!configuration(&admin).is_member(NodeId(10)));
 
     // The catalogue no longer counts on the replica, so its host may leave.
-    hosts.until(|| tenth.all_groups().wait().is_ok_and(|groups| groups[0].joining.is_empty()));
+    until(|| tenth.all_groups().wait().is_ok_and(|groups| groups[0].joining.is_empty()));
     let client = Runtime::connect([hosts.address(1)]).unwrap();
-    hosts.until(|| client.admin().remove(10).wait().is_ok());
+    until(|| client.admin().remove(10).wait().is_ok());
     tenth.shutdown().wait().unwrap();
 }
 
@@ -207,25 +211,25 @@ fn a_removed_replica_stays_out_under_a_leader_that_has_never_seen_it() {
     let ledgers = hosts.ledgers("a");
     let admin = ledgers[0].admin();
     add(&ledgers[0], 1);
-    hosts.until(|| local_total(&ledgers[8]) == Some(1));
+    until(|| local_total(&ledgers[8]) == Some(1));
     hosts.stop(9);
 
     let config = Config::new().id(10).data(hosts.data(10)).listen("127.0.0.1:0");
     let tenth = Runtime::start(config.join([hosts.address(1)])).unwrap();
     let learner = tenth.group(GroupConfig::new("a").join(), Ledger::default()).unwrap();
-    hosts.until(|| local_total(&learner) == Some(1));
+    until(|| local_total(&learner) == Some(1));
     add(&ledgers[0], 1);
-    hosts.until(|| local_total(&learner) == Some(2));
+    until(|| local_total(&learner) == Some(2));
     tenth.shutdown().wait().unwrap();
 
     // Host 9 catches up from a snapshot, which shows neither the addition nor the removal.
-    hosts.until(|| admin.remove(10).wait().is_ok());
+    until(|| admin.remove(10).wait().is_ok());
     for _ in 0..20 {
         add(&ledgers[0], 1);
     }
     hosts.run(9);
     let _ninth = hosts.ledger(9, "a");
-    hosts.until(|| admin.transfer_to(9).wait().is_ok());
+    until(|| admin.transfer_to(9).wait().is_ok());
     let before = admin.configuration().wait().unwrap();
 
     let config = Config::new().id(10).data(hosts.data(10)).listen("127.0.0.1:0");
@@ -247,7 +251,7 @@ fn a_namesake_of_a_running_member_learns_of_its_rejection() {
     let shows_rejection = |line: &str| {
         line.contains("foreign_connections") && !line.starts_with('#') && !line.ends_with(" 0")
     };
-    cluster.until(|| server.metrics().wait().unwrap().lines().any(shows_rejection));
+    until(|| server.metrics().wait().unwrap().lines().any(shows_rejection));
     server.shutdown().wait().unwrap();
 }
 

@@ -4,9 +4,10 @@ use std::fs;
 
 use raft_runtime::{GroupConfig, Health, NodeId};
 
+use super::hosts::{Hosts, local_total, with_snapshots, write_and_close};
 use crate::{
-    cluster::{Command, LONG_TIMEOUT, Query, SHORT_TIMEOUT},
-    hosts::{Hosts, add, local_total, with_snapshots, write_and_close},
+    harness::{LONG_TIMEOUT, SHORT_TIMEOUT, until},
+    machines::ledger::{Command, Query, add},
 };
 
 fn lost_groups(hosts: &Hosts, id: u64) -> Vec<String> {
@@ -20,20 +21,20 @@ fn a_repaired_host_lists_its_groups_and_is_ready_when_it_has_them_back() {
         for _ in 0..3 {
             write_and_close(&ledgers[0], Command::Add(2));
         }
-        hosts.until(|| ledgers.iter().all(|ledger| local_total(ledger) == Some(6)));
+        until(|| ledgers.iter().all(|ledger| local_total(ledger) == Some(6)));
     }
 
     hosts.damage(3);
-    hosts.until(|| lost_groups(&hosts, 3) == ["a", "b"]);
+    until(|| lost_groups(&hosts, 3) == ["a", "b"]);
     assert!(hosts.has_health(3, Health::Repairing));
     let status = hosts.host(3).admin().status().wait().unwrap().remove(2).status.unwrap();
     assert!(status.damage.unwrap().contains("`a`"));
 
     let ledgers = ["a", "b"].map(|name| hosts.ledger(3, name));
-    hosts.until(|| hosts.has_health(3, Health::Ready));
+    until(|| hosts.has_health(3, Health::Ready));
     for ledger in ledgers {
-        hosts.until(|| local_total(&ledger) == Some(6));
-        hosts.until(|| ledger.admin().transfer_to(3).wait().is_ok());
+        until(|| local_total(&ledger) == Some(6));
+        until(|| ledger.admin().transfer_to(3).wait().is_ok());
     }
 }
 
@@ -44,20 +45,20 @@ fn a_rebuilt_replica_gets_its_former_role_however_it_is_opened() {
         let [ledger, _] = [1, 2].map(|id| hosts.ledger(id, GroupConfig::new(name).members([1, 2])));
         let added = hosts.ledger(3, GroupConfig::new(name).wait_until_added());
         write_and_close(&ledger, Command::Add(1));
-        hosts.until(|| ledger.admin().add_learner(3).wait().is_ok());
-        hosts.until(|| name == "learner" || ledger.admin().promote(3).wait().is_ok());
-        hosts.until(|| local_total(&added) == Some(1));
+        until(|| ledger.admin().add_learner(3).wait().is_ok());
+        until(|| name == "learner" || ledger.admin().promote(3).wait().is_ok());
+        until(|| local_total(&added) == Some(1));
     }
 
     hosts.damage(3);
-    hosts.until(|| lost_groups(&hosts, 3) == ["learner", "voter"]);
+    until(|| lost_groups(&hosts, 3) == ["learner", "voter"]);
     let learner = hosts.ledger(3, GroupConfig::new("learner").join());
     let voter = hosts.ledger(3, GroupConfig::new("voter").wait_until_added());
-    hosts.until(|| hosts.has_health(3, Health::Ready));
+    until(|| hosts.has_health(3, Health::Ready));
 
-    hosts.until(|| voter.admin().transfer_to(3).wait().is_ok());
-    hosts.until(|| local_total(&learner) == Some(1));
-    hosts.until(|| hosts.host(1).all_groups().wait().unwrap()[0].learners == [NodeId(3)]);
+    until(|| voter.admin().transfer_to(3).wait().is_ok());
+    until(|| local_total(&learner) == Some(1));
+    until(|| hosts.host(1).all_groups().wait().unwrap()[0].learners == [NodeId(3)]);
 }
 
 #[test]
@@ -65,17 +66,17 @@ fn a_group_that_has_lost_all_its_data_stays_unavailable_until_it_is_given_up() {
     let mut hosts = Hosts::start(3, |config| config);
     let alone = |name| GroupConfig::new(name).members([3]);
     add(&hosts.ledger(3, alone("lost")), 5);
-    hosts.until(|| (1..=3).all(|id| hosts.has_health(id, Health::Ready)));
+    until(|| (1..=3).all(|id| hosts.has_health(id, Health::Ready)));
 
     hosts.damage(3);
     let lost = hosts.ledger(3, alone("lost"));
     assert_eq!(add(&hosts.ledger(3, alone("new")), 1), 1);
     assert!(lost.read(Query::Total).timeout(10 * SHORT_TIMEOUT).wait().is_err());
     assert!(hosts.has_health(3, Health::Repairing));
-    hosts.until(|| hosts.info("lost").unavailable == [NodeId(3)]);
+    until(|| hosts.info("lost").unavailable == [NodeId(3)]);
 
     hosts.host(3).delete("lost").wait().unwrap();
-    hosts.until(|| hosts.has_health(3, Health::Ready));
+    until(|| hosts.has_health(3, Health::Ready));
     assert_eq!(add(&hosts.ledger(3, alone("lost")), 1), 1);
 }
 
@@ -83,8 +84,8 @@ fn a_group_that_has_lost_all_its_data_stays_unavailable_until_it_is_given_up() {
 fn a_replica_that_has_gone_back_is_rebuilt() {
     let mut hosts = Hosts::start(3, |config| config);
     let ledgers = hosts.ledgers(GroupConfig::new("a").members([1, 2, 3]));
-    hosts.until(|| ledgers[0].admin().transfer_to(1).wait().is_ok());
-    hosts.until(|| local_total(&ledgers[1]) == Some(0));
+    until(|| ledgers[0].admin().transfer_to(1).wait().is_ok());
+    until(|| local_total(&ledgers[1]) == Some(0));
     hosts.stop(2);
     let paths = hosts.data(2).read_dir().unwrap().map(|file| file.unwrap().path());
     let copy: Vec<_> = paths.map(|path| (fs::read(&path).unwrap(), path)).collect();
@@ -94,14 +95,14 @@ fn a_replica_that_has_gone_back_is_rebuilt() {
     ledgers[2].shutdown().wait().unwrap(); // The write now needs the acknowledgement of host 2.
     add(&ledgers[0], 1);
     hosts.ledger(3, "a");
-    hosts.until(|| local_total(&replica) == Some(1));
+    until(|| local_total(&replica) == Some(1));
     hosts.stop(2);
     copy.into_iter().for_each(|(bytes, path)| fs::write(path, bytes).unwrap());
 
     hosts.run(2);
     let replica = hosts.ledger(2, "a");
-    hosts.until(|| hosts.files(2, "damaged.") > 0 && hosts.has_health(2, Health::Ready));
-    hosts.until(|| local_total(&replica) == Some(1));
+    until(|| hosts.files(2, "damaged.") > 0 && hosts.has_health(2, Health::Ready));
+    until(|| local_total(&replica) == Some(1));
 }
 
 #[test]
@@ -110,17 +111,17 @@ fn a_running_host_is_repaired_and_its_handles_continue() {
     let all = ["a", "b"].map(|name| hosts.ledgers(name));
     for ledgers in &all {
         write_and_close(&ledgers[2], Command::Add(5));
-        hosts.until(|| ledgers.iter().all(|ledger| local_total(ledger) == Some(5)));
+        until(|| ledgers.iter().all(|ledger| local_total(ledger) == Some(5)));
     }
     all[1][2].shutdown().wait().unwrap();
 
     fs::remove_file(hosts.data(3).join("FORMAT")).unwrap();
     assert_eq!(hosts.host(3).wanted_groups().timeout(LONG_TIMEOUT).wait().unwrap(), ["b"]);
     let reopened = hosts.ledger(3, "b");
-    hosts.until(|| hosts.has_health(3, Health::Ready));
+    until(|| hosts.has_health(3, Health::Ready));
 
     for ledger in [&all[0][2], &reopened] {
-        hosts.until(|| ledger.admin().transfer_to(3).wait().is_ok());
+        until(|| ledger.admin().transfer_to(3).wait().is_ok());
         assert_eq!(add(ledger, 1), 6);
     }
 }
@@ -132,10 +133,10 @@ fn the_scrub_replaces_the_corrupt_snapshot_of_a_named_group() {
     for _ in 0..4 {
         write_and_close(&ledgers[0], Command::Add(1));
     }
-    hosts.until(|| hosts.is_idle() && hosts.files(2, "group-") == 1);
+    until(|| hosts.is_idle() && hosts.files(2, "group-") == 1);
 
     let mut paths = hosts.data(2).read_dir().unwrap().map(|file| file.unwrap().path());
     let snapshot = paths.find(|path| path.to_string_lossy().contains("/group-")).unwrap();
     fs::write(&snapshot, "corrupt").unwrap();
-    hosts.until(|| !snapshot.exists() && hosts.files(2, "group-") == 1);
+    until(|| !snapshot.exists() && hosts.files(2, "group-") == 1);
 }

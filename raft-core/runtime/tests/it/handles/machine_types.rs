@@ -8,7 +8,10 @@ use raft_runtime::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Command, LONG_TIMEOUT, Ledger, Query};
+use crate::{
+    harness::LONG_TIMEOUT,
+    machines::ledger::{Command, Ledger, Query},
+};
 
 /// A [`Ledger`] under another name.
 #[derive(Default, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! Tests of the handles, against servers on loopback sockets and real files.
+//! Tests of the handles, against servers with real files.
 
 mod admin;
 mod all_groups;
@@ -13,7 +13,6 @@ mod group_recovery;
 mod groups;
 mod hosts;
 mod joining;
-mod log;
 mod lost_replicas;
 mod machine_types;
 mod matrix;

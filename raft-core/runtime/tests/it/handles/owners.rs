@@ -1,10 +1,10 @@
 //! Data that belongs to a session.
 
 use raft_core::rsm::SessionId;
-use raft_runtime::{Applying, Config, Machine};
+use raft_runtime::{Applying, Machine};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::LONG_TIMEOUT;
+use crate::harness::{LONG_TIMEOUT, single};
 
 /// Records the owner of each command, and each session that has ended.
 #[derive(Default, Serialize, Deserialize)]
@@ -33,8 +33,7 @@ impl Machine for Owners {
 
 #[test]
 fn the_state_machine_sees_only_explicit_sessions() {
-    let config = Config::new().in_memory().listen("127.0.0.1:0").call_timeout(LONG_TIMEOUT);
-    let server = raft_runtime::start(config, Owners::default()).unwrap();
+    let server = raft_runtime::start(single(), Owners::default()).unwrap();
     server.read(()).wait().unwrap();
     let client = raft_runtime::connect::<Owners>(server.address()).unwrap();
 

@@ -1,6 +1,6 @@
 //! Backups of stopped servers, restores, and recovery from a lost majority.
 
-use std::{collections::BTreeMap, fs, path::Path, sync::Arc};
+use std::{fs, path::Path, sync::Arc};
 
 use raft_core::rsm::Serde;
 use raft_runtime::{
@@ -8,17 +8,14 @@ use raft_runtime::{
     store::{DEFAULT_GAP, OsFs, Storage, StorageOptions, StoreError},
 };
 
-use crate::cluster::{Cluster, Command, Ledger, Query, SHORT_TIMEOUT};
+use super::cluster::Cluster;
+use crate::{
+    harness::{SHORT_TIMEOUT, contents, until},
+    machines::ledger::{Command, Ledger, Query},
+};
 
 fn machine() -> Serde<Ledger> {
     Serde(Ledger::default())
-}
-
-pub(crate) fn contents(dir: &Path) -> BTreeMap<String, Vec<u8>> {
-    let files = dir.read_dir().unwrap().map(Result::unwrap);
-    files
-        .map(|file| (file.file_name().into_string().unwrap(), fs::read(file.path()).unwrap()))
-        .collect()
 }
 
 /// Flips a bit in the last byte of the first file in `dir`.
@@ -32,9 +29,9 @@ fn corrupt_first_file(dir: &Path) {
 fn stopped_cluster() -> Cluster<Ledger> {
     let mut cluster = Cluster::ledger(3);
     cluster.server(1).write(Command::Add(3)).wait().unwrap();
-    cluster.stop(1).unwrap();
+    cluster.stop(1);
     cluster.server(3).write(Command::Add(4)).wait().unwrap();
-    (2..=3).for_each(|id| cluster.stop(id).unwrap());
+    (2..=3).for_each(|id| cluster.stop(id));
     cluster
 }
 
@@ -69,16 +66,16 @@ fn a_survivor_becomes_a_cluster_that_stops_the_lost_members() {
     cluster.run(2);
     let error = cluster.server(2).stopped().wait().unwrap_err().to_string();
     assert!(error.contains("a recovery has replaced this cluster"), "{error}");
-    let _halted = cluster.stop(2);
+    let _halted = cluster.try_stop(&[2]);
 
     // A member that joins later also stops the old ones.
     fs::remove_dir_all(cluster.data(2)).unwrap();
     let seed = cluster.address(3);
     cluster.run_with(2, |config| config.join([seed]));
-    cluster.until(|| cluster.server(3).admin().transfer_to(2).wait().is_ok());
+    until(|| cluster.server(3).admin().transfer_to(2).wait().is_ok());
     assert_eq!(cluster.server(2).write(Command::Add(1)).wait().unwrap(), 9);
 
-    cluster.stop(3).unwrap();
+    cluster.stop(3);
     cluster.run(1);
     let error = cluster.server(1).stopped().wait().unwrap_err().to_string();
     assert!(error.contains("n2 reports that a recovery"), "{error}");
@@ -88,7 +85,7 @@ fn a_survivor_becomes_a_cluster_that_stops_the_lost_members() {
 fn a_recovery_declines_while_the_running_members_complete_a_majority() {
     let mut cluster = Cluster::ledger(3);
     cluster.server(3).write(Command::Add(1)).wait().unwrap();
-    cluster.stop(3).unwrap();
+    cluster.stop(3);
     cluster.server(1).write(Command::Add(1)).wait().unwrap();
     let dirs = [cluster.data(3)];
     let before = contents(&dirs[0]);
@@ -96,14 +93,14 @@ fn a_recovery_declines_while_the_running_members_complete_a_majority() {
     let serving = Maintenance::new().recover(&dirs, machine()).unwrap_err().to_string();
     assert!(serving.contains("still serves") && serving.contains(&cluster.address(1)), "{serving}");
 
-    cluster.stop(2).unwrap();
+    cluster.stop(2);
     cluster.await_health(1, Health::NoLeader);
     let needless = || Maintenance::new().plan_recovery(&dirs).unwrap_err().to_string();
-    cluster.until(|| needless().contains("still has a majority"));
+    until(|| needless().contains("still has a majority"));
     assert_eq!(contents(&dirs[0]), before);
 
     // A server that has lost its disk does not count.
-    cluster.stop(1).unwrap();
+    cluster.stop(1);
     fs::remove_dir_all(cluster.data(1)).unwrap();
     cluster.run(1);
     assert!(Maintenance::new().recover(&dirs, machine()).unwrap().is_done);
@@ -114,7 +111,7 @@ fn a_backup_replaces_only_an_older_one_of_the_same_cluster() {
     let mut cluster = Cluster::ledger(3);
     let file = cluster.path("backup");
     cluster.server(3).write(Command::Add(1)).wait().unwrap();
-    cluster.stop(3).unwrap();
+    cluster.stop(3);
     Maintenance::new().backup(cluster.data(3), &file, machine()).unwrap();
     cluster.server(1).admin().backup(&file).wait().unwrap();
     let good = fs::read(&file).unwrap();
@@ -124,7 +121,7 @@ fn a_backup_replaces_only_an_older_one_of_the_same_cluster() {
 
     let mut other = Cluster::ledger(1);
     let online = other.server(1).admin().backup(&file).wait().unwrap_err();
-    other.stop(1).unwrap();
+    other.stop(1);
     let offline = Maintenance::new().backup(other.data(1), &file, machine()).unwrap_err();
     for error in [online, offline] {
         assert!(error.to_string().contains("another cluster"), "{error}");
@@ -187,7 +184,7 @@ fn the_backup_of_a_directory_has_its_log_and_needs_equal_gaps() {
     assert!(cluster.server(1).write(Command::Add(1)).timeout(SHORT_TIMEOUT).wait().is_err());
     assert_eq!(cluster.server(1).health().wait().unwrap(), Health::NotMember);
 
-    cluster.stop(2).unwrap();
+    cluster.stop(2);
     fs::remove_dir_all(cluster.data(2)).unwrap();
     restore(cluster.data(2), 500).unwrap();
     cluster.run(2);
@@ -227,7 +224,7 @@ fn a_corrupt_restored_copy_needs_a_majority_of_intact_ones() {
         assert_eq!(cluster.server(1).health().wait().unwrap(), Health::NotMember);
 
         for id in [1, 3].into_iter().filter(|id| intact != Some(*id)) {
-            cluster.stop(id).unwrap();
+            cluster.stop(id);
             restore(&cluster, id);
             cluster.run(id);
         }
@@ -244,11 +241,11 @@ fn the_backup_of_a_directory_leaves_out_a_skipped_command() {
     assert!(server.write(Command::Panic).timeout(SHORT_TIMEOUT).wait().is_err());
 
     let failed = |admin: &Admin| admin.status().wait().ok()?.pop()?.status.ok()?.failed_entry;
-    cluster.until(|| failed(&server.admin()).is_some());
+    until(|| failed(&server.admin()).is_some());
     let entry = failed(&server.admin()).unwrap();
 
     drop(server);
-    cluster.stop(1).unwrap();
+    cluster.stop(1);
     let poisoned = Maintenance::new().backup(cluster.data(1), &file, machine()).unwrap_err();
     assert!(
         poisoned.to_string().contains(&format!("entry {} panicked", entry.index)),
@@ -257,10 +254,10 @@ fn the_backup_of_a_directory_leaves_out_a_skipped_command() {
 
     cluster.run(1);
     let admin = cluster.server(1).admin();
-    cluster.until(|| failed(&admin).is_some());
+    until(|| failed(&admin).is_some());
     let _the_server_may_stop_first = admin.skip(entry.index, entry.digest).wait();
     assert!(cluster.server(1).stopped().wait().is_err());
-    let _halted = cluster.stop(1);
+    let _halted = cluster.try_stop(&[1]);
     Maintenance::new().backup(cluster.data(1), &file, machine()).unwrap();
 }
 
@@ -268,7 +265,7 @@ fn the_backup_of_a_directory_leaves_out_a_skipped_command() {
 fn a_server_without_space_takes_a_snapshot_to_drop_its_log() {
     let mut cluster = Cluster::ledger(1);
     cluster.server(1).write(Command::Add(1)).wait().unwrap();
-    cluster.stop(1).unwrap();
+    cluster.stop(1);
 
     let dir = cluster.data(1);
     let has_snapshot = || {
@@ -280,5 +277,5 @@ fn a_server_without_space_takes_a_snapshot_to_drop_its_log() {
     cluster.run_with(1, |config: Config| {
         config.storage_options(|options| options.reserve_bytes = u64::MAX)
     });
-    cluster.until(has_snapshot);
+    until(has_snapshot);
 }

@@ -4,9 +4,10 @@ use std::thread;
 
 use raft_runtime::{ConfigAction, ConfigChange, Error, GroupConfig, Handle, Health, NodeId};
 
+use super::hosts::{Hosts, members, with_snapshots, write_and_close};
 use crate::{
-    cluster::{Command, LONG_TIMEOUT, Ledger, SHORT_TIMEOUT},
-    hosts::{Hosts, add, members, with_snapshots, write_and_close},
+    harness::{LONG_TIMEOUT, SHORT_TIMEOUT, until},
+    machines::ledger::{Command, Ledger, add},
 };
 
 #[test]
@@ -35,7 +36,7 @@ fn a_drained_host_has_no_replicas_and_can_be_removed() {
     }
     let groups = client.all_groups().wait().unwrap();
     assert!(groups.iter().all(|group| !group.hosts.contains(&NodeId(3))));
-    hosts.until(|| (1..=2).all(|id| hosts.has_health(id, Health::Ready)));
+    until(|| (1..=2).all(|id| hosts.has_health(id, Health::Ready)));
 }
 
 #[test]
@@ -47,7 +48,7 @@ fn a_repeated_drain_adds_only_one_member() {
 
     assert!(hosts.host(1).drain(4).timeout(5 * SHORT_TIMEOUT).wait().is_err());
     [2, 3].into_iter().for_each(|id| hosts.open_wanted(id));
-    hosts.until(|| hosts.info("a").voters.len() == 3 && hosts.info("a").joining.is_empty());
+    until(|| hosts.info("a").voters.len() == 3 && hosts.info("a").joining.is_empty());
 
     hosts.host(1).drain(4).wait().unwrap();
     assert_eq!(members(&ledger).len(), 2);
@@ -64,7 +65,7 @@ fn a_drain_does_not_take_a_rebuilding_member_for_the_new_one() {
 
     hosts.damage(2);
     hosts.ledger(2, "a");
-    hosts.until(|| !hosts.info("a").joining.is_empty());
+    until(|| !hosts.info("a").joining.is_empty());
 
     hosts.host(1).drain(3).wait().unwrap();
     hosts.await_ready();
@@ -80,7 +81,6 @@ fn create(hosts: &Hosts, members: &[u64]) -> Handle<Ledger> {
     ledgers[0].clone()
 }
 
-#[allow(clippy::disallowed_methods, reason = "a drain blocks until the group has been opened")]
 fn start_drain(hosts: &Hosts, id: u64) -> thread::JoinHandle<Result<(), Error>> {
     let client = hosts.client();
     thread::spawn(move || client.drain(id).timeout(LONG_TIMEOUT).wait())
@@ -91,7 +91,7 @@ fn concurrent_drains_choose_different_successors() {
     let hosts = Hosts::start(5, with_snapshots);
     let ledger = create(&hosts, &[1, 2, 3]);
     let drains = [2, 3].map(|id| start_drain(&hosts, id));
-    hosts.until(|| hosts.info("a").joining.len() == 2);
+    until(|| hosts.info("a").joining.len() == 2);
 
     for id in [4, 5] {
         hosts.open_wanted(id);
@@ -108,7 +108,7 @@ fn a_drain_is_declined_while_a_former_member_occupies_the_only_free_host() {
     let hosts = Hosts::start(3, with_snapshots);
     let ledger = create(&hosts, &[1, 2, 3]);
     ledger.admin().remove(3).wait().unwrap();
-    hosts.until(|| hosts.info("a").voters.len() == 2);
+    until(|| hosts.info("a").voters.len() == 2);
 
     let drained = hosts.host(1).drain(2).wait();
     assert!(
@@ -128,7 +128,7 @@ fn a_drain_moves_a_group_that_has_been_created_again_since_it_began() {
     create(&hosts, &[1, 2]);
     add(&hosts.ledger(2, GroupConfig::new("0").members([2])), 1);
     let drain = start_drain(&hosts, 2);
-    hosts.until(|| !hosts.info("0").joining.is_empty());
+    until(|| !hosts.info("0").joining.is_empty());
 
     hosts.host(1).delete_group("a").wait().unwrap();
     let ledger = create(&hosts, &[1, 2]);
@@ -162,7 +162,7 @@ fn a_host_is_not_removed_if_the_quorum_without_it_has_no_data() {
 
     hosts.host(2).delete("a").wait().unwrap();
     hosts.stop(3);
-    hosts.until(|| hosts.info("a").unavailable == [NodeId(2), NodeId(3)]);
+    until(|| hosts.info("a").unavailable == [NodeId(2), NodeId(3)]);
 
     let removed = hosts.host(1).admin().remove(3).wait();
     assert!(matches!(removed, Err(Error::Declined(_))), "{removed:?}");
@@ -178,10 +178,10 @@ fn a_drained_and_removed_host_leaves_the_list_of_groups() {
     hosts.open_wanted(3);
 
     hosts.stop(4);
-    hosts.until(|| hosts.host(1).admin().remove(4).wait().is_ok());
+    until(|| hosts.host(1).admin().remove(4).wait().is_ok());
     hosts.host(1).drain(4).wait().unwrap();
     assert_eq!(members(&ledger), [1, 2, 3]);
-    hosts.until(|| hosts.info("a").unavailable.is_empty());
+    until(|| hosts.info("a").unavailable.is_empty());
 }
 
 #[test]
@@ -209,7 +209,7 @@ fn a_host_that_is_removed_while_it_runs_stops_its_replicas_until_it_is_added_aga
     let group = GroupConfig::new("a").members([3]);
     let ledger = hosts.ledger(3, group.clone());
     write_and_close(&ledger, Command::Add(500));
-    hosts.until(|| hosts.host(1).admin().transfer_to(1).wait().is_ok());
+    until(|| hosts.host(1).admin().transfer_to(1).wait().is_ok());
 
     hosts.remove_with_force(3);
     assert_stops_for_removal(&ledger);
@@ -228,7 +228,7 @@ fn a_host_that_has_missed_its_removal_stops_serving_a_deleted_group() {
             let action = ConfigAction::Demote { node: NodeId(3) };
             let change = ConfigChange { expect: None, action, force: false };
             let admin = hosts.host(1).admin();
-            hosts.until(|| {
+            until(|| {
                 admin.transfer_to(1).wait().is_ok() && admin.change(change.clone()).wait().is_ok()
             });
         }

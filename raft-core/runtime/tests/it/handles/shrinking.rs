@@ -5,7 +5,8 @@ use std::fs;
 use raft_runtime::{Applying, Machine};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::Cluster;
+use super::cluster::Cluster;
+use crate::harness::until;
 
 #[derive(Default, Serialize, Deserialize)]
 struct Texts(Vec<String>);
@@ -39,5 +40,5 @@ fn a_serde_state_that_has_shrunk_returns_its_disk_space() {
     assert!(snapshot_bytes() > 17 << 20);
 
     server.write(1).wait().unwrap();
-    cluster.until(|| snapshot_bytes() < 2 << 20);
+    until(|| snapshot_bytes() < 2 << 20);
 }

@@ -20,7 +20,7 @@ use raft_runtime::{
     engine::{Action, Engine, Entropy, Event, Settings},
 };
 
-use crate::cluster::{Command, Ledger, Query};
+use crate::machines::ledger::{Command, Ledger, Query};
 
 const PREFACE: &[u8] = b"raft-kv1";
 const SECOND_NS: u64 = 1_000_000_000;

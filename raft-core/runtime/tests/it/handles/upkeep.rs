@@ -13,14 +13,16 @@ use raft_runtime::{
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::cluster::{Cluster, LONG_TIMEOUT, SHORT_TIMEOUT};
+use super::cluster::Cluster;
+use crate::harness::{LONG_TIMEOUT, SHORT_TIMEOUT, until};
 
 /// The gates of each test, at which the encoding and the decoding of its state wait.
 static ENCODING: [Gate; 6] = [const { Gate::new() }; 6];
 static DECODING: [Gate; 6] = [const { Gate::new() }; 6];
 
-/// The index of the gates that are never closed.
-const OPEN: usize = 0;
+/// The index of the gates that are never closed. The search for the shape of a type makes up this
+/// number.
+const OPEN: usize = 1;
 const SESSION_TTL: Duration = Duration::from_secs(30);
 
 struct Gate {
@@ -66,30 +68,33 @@ impl Drop for Closed {
     }
 }
 
-/// The total length of all commands. Unless it is 0, it passes the gates of `TEST`.
+/// The total length of all commands. Unless it is 0, it passes the gates with the index `test`.
 #[derive(Default)]
-struct Length<const TEST: usize>(usize);
+struct Length {
+    test: usize,
+    bytes: usize,
+}
 
-impl<const TEST: usize> Serialize for Length<TEST> {
+impl Serialize for Length {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        if self.0 > 0 {
-            ENCODING[TEST].pass();
+        if self.bytes > 0 {
+            ENCODING[self.test].pass();
         }
-        self.0.serialize(to)
+        (self.test, self.bytes).serialize(to)
     }
 }
 
-impl<'de, const TEST: usize> Deserialize<'de> for Length<TEST> {
+impl<'de> Deserialize<'de> for Length {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let length = usize::deserialize(from)?;
-        if length > 0 {
-            DECODING[TEST].pass();
+        let (test, bytes) = <(usize, usize)>::deserialize(from)?;
+        if bytes > 0 {
+            DECODING[test].pass();
         }
-        Ok(Self(length))
+        Ok(Self { test, bytes })
     }
 }
 
-impl<const TEST: usize> Machine for Length<TEST> {
+impl Machine for Length {
     type Command = String;
     type Reply = ();
     type Query = ();
@@ -97,11 +102,11 @@ impl<const TEST: usize> Machine for Length<TEST> {
 
     fn apply(&mut self, _: &Applying, text: String) {
         assert_ne!(text, "panic", "this panic is part of the test");
-        self.0 += text.len();
+        self.bytes += text.len();
     }
 
     fn query(&self, (): ()) -> usize {
-        self.0
+        self.bytes
     }
 }
 
@@ -129,13 +134,13 @@ impl Machine for Stepper {
 }
 
 /// Starts servers that make no comparison, because a digest would pass the gate too.
-fn cluster<const TEST: usize>(size: u64) -> Cluster<Length<TEST>> {
+fn cluster<const TEST: usize>(size: u64) -> Cluster<Length> {
     Cluster::start(size, |config, state| {
         let config = config.options(|options| {
             options.snapshot_keep_entries = 0;
             options.retained_bytes_max = 0;
         });
-        raft_runtime::start(config.no_automatic_comparison(), state)
+        raft_runtime::start(config.no_automatic_comparison(), Length { test: TEST, ..state })
     })
 }
 
@@ -166,21 +171,21 @@ where
     M: Replicated<Query = (), Answer = usize> + Default,
 {
     let before = cluster.server(1).read(()).wait().unwrap();
-    cluster.stop(1).unwrap();
+    cluster.stop(1);
     cluster.run(1);
     assert_eq!(cluster.server(1).read(()).wait().unwrap(), before);
 }
 
 #[test]
 fn an_only_server_serves_while_it_encodes_a_large_state() {
-    let mut cluster = cluster::<1>(1);
+    let mut cluster = cluster::<0>(1);
 
     // The first snapshot starts from the initial state, and the second from the first.
     for _ in 0..2 {
         let server = cluster.server(1);
         let session = server.session(SESSION_TTL).wait().unwrap();
         write_much(&server);
-        during_backup(&server, &ENCODING[1], || {
+        during_backup(&server, &ENCODING[0], || {
             session.write("more".into()).wait().unwrap();
             assert_eq!(server.health().wait().unwrap(), Health::Ready);
         });
@@ -196,7 +201,7 @@ fn a_named_group_serves_while_it_encodes_a_large_state() {
     let config = config.options(|options| options.snapshot_entries = u64::from(u32::MAX));
     let config = config.no_automatic_comparison().apply_inline(true);
     let host = Runtime::start(config.call_timeout(LONG_TIMEOUT)).unwrap();
-    let group = host.group(GroupConfig::new("a"), Length::<2>::default()).unwrap();
+    let group = host.group(GroupConfig::new("a"), Length { test: 2, bytes: 0 }).unwrap();
 
     write_much(&group);
     during_backup(&group, &ENCODING[2], || group.write("more".into()).wait().unwrap());
@@ -220,7 +225,7 @@ fn a_server_whose_commands_wait_for_a_snapshot_stays_live() {
 
     during_backup(&server, &ENCODING[4], || {
         assert!(server.write("more".into()).timeout(SHORT_TIMEOUT).wait().is_err());
-        cluster.until(|| server.health().wait().unwrap() != Health::Ready);
+        until(|| server.health().wait().unwrap() != Health::Ready);
         assert_eq!(server.health().wait().unwrap(), Health::CatchingUp);
     });
     cluster.await_health(1, Health::Ready);
@@ -232,7 +237,7 @@ fn a_voter_stays_live_and_acknowledges_entries_while_it_installs_a_snapshot() {
     let client = cluster.client(1);
     client.admin().transfer_to(1).wait().unwrap();
     (1..=3).for_each(|id| cluster.await_health(id, Health::Ready));
-    cluster.stop(3).unwrap();
+    cluster.stop(3);
     let session = client.session(SESSION_TTL).wait().unwrap();
     for _ in 0..3 {
         session.write("some".into()).wait().unwrap();
@@ -242,13 +247,13 @@ fn a_voter_stays_live_and_acknowledges_entries_while_it_installs_a_snapshot() {
     let closed = DECODING[5].close();
     cluster.run(3);
     closed.await_thread();
-    cluster.stop(2).unwrap();
+    cluster.stop(2);
     session.write("more".into()).wait().unwrap();
     assert!(cluster.server(3).health().wait().unwrap().is_live());
 
     drop(closed);
     let read = || cluster.server(3).read(()).level(ReadLevel::Local).wait().ok();
-    cluster.until(|| read() == Some(16));
+    until(|| read() == Some(16));
 }
 
 #[test]
@@ -260,11 +265,11 @@ fn the_snapshot_of_a_large_state_leaves_out_a_skipped_command() {
 
     let admin = server.admin();
     let failed = || admin.status().wait().ok()?.pop()?.status.ok()?.failed_entry;
-    cluster.until(|| failed().is_some());
+    until(|| failed().is_some());
     let entry = failed().unwrap();
     let _the_server_may_stop_first = admin.skip(entry.index, entry.digest).wait();
     assert!(server.stopped().wait().is_err());
-    let _halted = cluster.stop(1);
+    let _halted = cluster.try_stop(&[1]);
 
     cluster.run(1);
     back_up(&cluster.server(1));

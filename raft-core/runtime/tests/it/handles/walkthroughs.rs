@@ -9,7 +9,8 @@ use raft_runtime::{
     start_with_format,
 };
 
-use crate::cluster::{Cluster, LONG_TIMEOUT};
+use super::cluster::Cluster;
+use crate::harness::LONG_TIMEOUT;
 
 #[test]
 fn one_node_is_bootstrapped_and_stores_a_key() {
@@ -58,7 +59,7 @@ fn a_queue_is_shared_by_two_nodes_that_join_and_outlives_one() {
     assert_eq!(write(&cluster, 2, QueueCommand::Push("f".into())), QueueReply::Pushed { len: 4 });
     assert_eq!(cluster.server(3).read(QueueQuery::Len).wait().unwrap(), QueueAnswer::Len(4));
 
-    cluster.stop(1).unwrap();
+    cluster.stop(1);
     assert_eq!(write(&cluster, 2, QueueCommand::Pop), popped("c"));
 }
 
@@ -81,11 +82,11 @@ fn a_watch_sees_an_ephemeral_key_appear_and_end_with_its_session() {
 #[test]
 fn the_manual_shows_the_example_that_is_tested() {
     let (_, program) =
-        include_str!("../../examples/queue.rs").split_once("use raft_runtime").unwrap();
-    assert!(include_str!("../../../../README.md").contains(program));
-    assert!(include_str!("../../../../docs/build/tutorial.md").contains(program));
+        include_str!("../../../examples/queue.rs").split_once("use raft_runtime").unwrap();
+    assert!(include_str!("../../../../../README.md").contains(program));
+    assert!(include_str!("../../../../../docs/build/tutorial.md").contains(program));
 
-    let upgrade = include_str!("../../examples/queue_v2.rs");
+    let upgrade = include_str!("../../../examples/queue_v2.rs");
     let changes = upgrade.find("enum Command").unwrap()..upgrade.find("\n#[tokio::main]").unwrap();
-    assert!(include_str!("../../../../docs/build/upgrades.md").contains(&upgrade[changes]));
+    assert!(include_str!("../../../../../docs/build/upgrades.md").contains(&upgrade[changes]));
 }

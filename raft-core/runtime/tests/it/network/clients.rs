@@ -11,7 +11,8 @@ use raft_core::{
 };
 use raft_runtime::{Config, Handle, NodeId, connect};
 
-use crate::{TIMEOUT, metric, put, start, wait_for};
+use super::{metric, put, start};
+use crate::harness::{LONG_TIMEOUT, wait_until};
 
 const PREFACE: &[u8] = b"raft-kv1";
 const RAFT_FRAME: u8 = 2;
@@ -41,7 +42,7 @@ fn header(kind: u8, body_bytes: u32) -> Vec<u8> {
 fn send(address: &str, bytes: &[u8]) -> TcpStream {
     let mut socket = TcpStream::connect(address).unwrap();
     socket.write_all(bytes).unwrap();
-    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    socket.set_read_timeout(Some(LONG_TIMEOUT)).unwrap();
     socket
 }
 
@@ -80,7 +81,7 @@ fn corrupt_messages_of_a_node_are_dropped_and_counted() {
         node.write_all(&encode(Frame::Raft(vec![7; 1_000].into()))).unwrap();
         node.write_all(&encode(Frame::Chunk(vec![7; 1_000].into()))).unwrap();
     }
-    wait_for("counting them", || metric(&address, "refused_frames") == 200);
+    wait_until("counting them", || metric(&address, "refused_frames") == 200);
 }
 
 #[test]
@@ -102,7 +103,7 @@ fn a_client_beyond_the_limit_gets_the_reason_and_the_others_continue() {
     let clients = [(); 3].map(|()| connect::<Kv>([&address]).unwrap());
     let mut watches = clients.each_ref().map(|client| client.watch(KvQuery::get("a")));
     for watch in &mut watches {
-        watch.next().timeout(TIMEOUT).wait().unwrap();
+        watch.next().timeout(LONG_TIMEOUT).wait().unwrap();
     }
 
     let connect_another = || connect::<Kv>([&address]).unwrap().connected().wait();
@@ -110,9 +111,9 @@ fn a_client_beyond_the_limit_gets_the_reason_and_the_others_continue() {
     assert!(error.contains("limit of 3 client connections"), "{error}");
     put(&server, "a", "new");
     for watch in &mut watches {
-        watch.next().timeout(TIMEOUT).wait().unwrap();
+        watch.next().timeout(LONG_TIMEOUT).wait().unwrap();
     }
 
     clients[0].shutdown().wait().unwrap();
-    wait_for("a free slot", || connect_another().is_ok());
+    wait_until("a free slot", || connect_another().is_ok());
 }

@@ -2,22 +2,19 @@
 
 use raft_runtime::{Config, Error, Handle, Never, ReadLevel, Runtime, connect, start};
 
-use crate::{
-    TIMEOUT,
-    texts::{Query, Site, Texts, single, store},
-    wait_for,
-};
+use super::texts::{Query, Texts, store};
+use crate::harness::{LONG_TIMEOUT, Network, Site, single, wait_until};
 
 const MIB: usize = 1 << 20;
 
 fn await_written(server: &Handle<Texts>, bytes: usize) {
     let read = || server.read(Query::WrittenBytes).level(ReadLevel::Local).wait();
-    wait_for("the replication", || read().is_ok_and(|written| written == bytes.to_string()));
+    wait_until("the replication", || read().is_ok_and(|written| written == bytes.to_string()));
 }
 
 #[track_caller]
 fn assert_limit(handle: &Handle<Texts>, bytes: usize, limit: usize) {
-    let error = handle.write(store(bytes)).timeout(TIMEOUT).wait().unwrap_err();
+    let error = handle.write(store(bytes)).timeout(LONG_TIMEOUT).wait().unwrap_err();
     let is_stated =
         matches!(error, Error::Rejected(Never::TooLarge { max }) if max == limit as u64);
     assert!(is_stated, "{error}");
@@ -25,13 +22,13 @@ fn assert_limit(handle: &Handle<Texts>, bytes: usize, limit: usize) {
 
 #[test]
 fn a_command_may_have_half_of_a_large_frame_and_survives_a_restart() {
-    let site = Site::new(1);
-    let server = site.start(1, |config| config.frame_bytes_max(6 << 20));
+    let site = Site::new(1, Network::Sockets);
+    let server = site.start_texts(1, |config| config.frame_bytes_max(6 << 20));
     server.write(store(3 * MIB - 100)).wait().unwrap();
     assert_limit(&server, 3 * MIB + 1, 3 * MIB);
     server.shutdown().wait().unwrap();
 
-    await_written(&site.start(1, |config| config), 3 * MIB - 100);
+    await_written(&site.start_texts(1, |config| config), 3 * MIB - 100);
 }
 
 #[test]
@@ -42,7 +39,7 @@ fn a_command_may_have_8_mib_by_default() {
     let group = host.group("texts", Texts::default()).unwrap();
 
     for handle in [&server, &client, &group] {
-        handle.write(store(8 * MIB - 100)).timeout(TIMEOUT).wait().unwrap();
+        handle.write(store(8 * MIB - 100)).timeout(LONG_TIMEOUT).wait().unwrap();
         assert_limit(handle, 8 * MIB + 1, 8 * MIB);
     }
 }
@@ -63,8 +60,8 @@ fn a_client_adopts_the_limit_of_its_server() {
         let client = connect::<Texts>(server.address()).unwrap();
         let half = frame_bytes / 2;
 
-        client.write(store(half - 100)).timeout(TIMEOUT).wait().unwrap();
-        let answer = client.read(Query::Produce(frame_bytes - 100)).timeout(TIMEOUT).wait();
+        client.write(store(half - 100)).timeout(LONG_TIMEOUT).wait().unwrap();
+        let answer = client.read(Query::Produce(frame_bytes - 100)).timeout(LONG_TIMEOUT).wait();
         assert_eq!(answer.unwrap().len(), frame_bytes - 100);
         assert_limit(&client, half + 1, half);
         assert_limit(&client, 2 * frame_bytes, half);
@@ -74,15 +71,15 @@ fn a_client_adopts_the_limit_of_its_server() {
 #[test]
 fn servers_with_a_lower_limit_receive_and_pass_on_large_entries_and_snapshots() {
     let small = |config: Config| config.frame_bytes_max(4 << 10);
-    let site = Site::new(3);
-    let large = site.start(1, |config| {
+    let site = Site::new(3, Network::Sockets);
+    let large = site.start_texts(1, |config| {
         config.frame_bytes_max(8 << 20).options(|options| {
             options.snapshot_keep_entries = 0;
             options.retained_entries_max = 1;
         })
     });
-    let second = site.start(2, small);
-    let third = site.start(3, small);
+    let second = site.start_texts(2, small);
+    let third = site.start_texts(3, small);
     large.admin().transfer_to(1).wait().unwrap();
 
     third.shutdown().wait().unwrap();
@@ -93,5 +90,5 @@ fn servers_with_a_lower_limit_receive_and_pass_on_large_entries_and_snapshots() 
     await_written(&joiner, 2 * MIB);
 
     large.shutdown().wait().unwrap();
-    await_written(&site.start(3, small), 2 * MIB);
+    await_written(&site.start_texts(3, small), 2 * MIB);
 }

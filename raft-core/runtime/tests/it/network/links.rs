@@ -11,7 +11,8 @@ use raft_runtime::{ClientConfig, Config, Error, Handle, NodeId, connect_with};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use crate::{TIMEOUT, bind, put, relay::Relays, start, wait_for};
+use super::{put, relay::Relays, start};
+use crate::harness::{LONG_TIMEOUT, bind, wait_until};
 
 const MB: u64 = 1 << 20;
 const LINK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -55,7 +56,7 @@ fn a_session_survives_a_connection_that_a_firewall_has_forgotten() {
     let _server = start(Config::new().in_memory().listener(listener).advertise(&relay));
     let client = connect_with::<Kv>(ClientConfig::new([relay]).link_timeout(LINK_TIMEOUT)).unwrap();
     let ttl = 5 * LINK_TIMEOUT;
-    let session = client.session(ttl).timeout(TIMEOUT).wait().unwrap();
+    let session = client.session(ttl).timeout(LONG_TIMEOUT).wait().unwrap();
 
     relays.forget();
     let ended = session.ended().timeout(ttl + LINK_TIMEOUT).wait();
@@ -89,7 +90,7 @@ fn removed_members_are_forgotten() {
         admin.remove(NodeId(id)).wait().unwrap();
         drop(newcomer);
     }
-    wait_for("forgetting them", || admin.status().wait().unwrap().len() == 1);
+    wait_until("forgetting them", || admin.status().wait().unwrap().len() == 1);
 }
 
 #[test]
@@ -121,7 +122,7 @@ fn an_interrupted_snapshot_transfer_resumes_after_a_restart() {
     let interrupted = newcomer();
     let admin = leader.admin();
     let adding = thread::spawn(move || admin.add(NodeId(2)).wait());
-    wait_for("the interruption", || relays.carried.load(SeqCst) >= size / 2);
+    wait_until("the interruption", || relays.carried.load(SeqCst) >= size / 2);
     interrupted.shutdown().wait().unwrap();
 
     let _restarted = newcomer();

@@ -20,12 +20,12 @@ use raft_core::{
 };
 use raft_runtime::{ClientConfig, Handle, Runtime, connect, connect_with, start};
 
-use crate::{
-    TIMEOUT, bind, metric,
+use super::{
+    metric,
     relay::Relays,
-    texts::{Command, Query, Site, Texts, single, store, together},
-    wait_for,
+    texts::{Command, Query, Texts, store, together},
 };
+use crate::harness::{LONG_TIMEOUT, Network, Site, bind, single, wait_until};
 
 const LARGE: usize = 400_000;
 
@@ -82,14 +82,14 @@ fn a_client_that_reads_late_costs_little_memory_and_gets_every_response() {
 
     let mut socket = TcpStream::connect(server.address().unwrap()).unwrap();
     socket.write_all(&bytes).unwrap();
-    wait_for("the first results", || results.load(SeqCst) > 0);
+    wait_until("the first results", || results.load(SeqCst) > 0);
     // Each write passes through the same queue as the reads that were admitted.
     for _ in 0..20 {
         server.write(store(1)).wait().unwrap();
     }
     assert!(results.load(SeqCst) < 100, "{results:?} results wait for the client");
 
-    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    socket.set_read_timeout(Some(LONG_TIMEOUT)).unwrap();
     socket.read_exact(&mut [0; 8]).unwrap();
     let mut input = BytesMut::new();
     let mut buffer = vec![0; 1 << 16];
@@ -115,7 +115,7 @@ fn calls_that_queue_on_a_slow_link_are_not_sent_again() {
     let config = raft_runtime::Config::new().in_memory().listener(listener).advertise(&relay);
     let _server = start(config, Texts::default()).unwrap();
     let client = connect::<Texts>([relay]).unwrap();
-    client.write(store(1)).timeout(TIMEOUT).wait().unwrap();
+    client.write(store(1)).timeout(LONG_TIMEOUT).wait().unwrap();
 
     // Each direction takes 4 seconds, and a silent server would be asked again after 1.5.
     relays.bytes_per_second.store((CALLS * LARGE / 4) as u64, SeqCst);
@@ -136,17 +136,17 @@ fn many_concurrent_large_writes_are_all_applied() {
     for result in together((0..300).map(|_| client.write(store(LARGE)))) {
         result.unwrap();
     }
-    let written = client.read(Query::WrittenBytes).timeout(TIMEOUT).wait().unwrap();
+    let written = client.read(Query::WrittenBytes).timeout(LONG_TIMEOUT).wait().unwrap();
     assert_eq!(written, (1 + 300 * LARGE).to_string());
 }
 
 #[test]
 fn members_and_a_joining_server_reach_a_leader_that_is_full_of_clients() {
-    let site = Site::new(2);
-    let servers = [1, 2].map(|id| site.start(id, |config| config.clients_max(1)));
+    let site = Site::new(2, Network::Sockets);
+    let servers = [1, 2].map(|id| site.start_texts(id, |config| config.clients_max(1)));
     let _clients = [1, 2].map(|id| {
         let client = connect::<Texts>([site.address(id)]).unwrap();
-        client.connected().timeout(TIMEOUT).wait().unwrap();
+        client.connected().timeout(LONG_TIMEOUT).wait().unwrap();
         client
     });
 
@@ -154,7 +154,7 @@ fn members_and_a_joining_server_reach_a_leader_that_is_full_of_clients() {
         server.write(store(1)).wait().unwrap();
     }
     let joiner = start(single().id(3).join([site.address(1)]), Texts::default()).unwrap();
-    wait_for("the join", || {
+    wait_until("the join", || {
         joiner.admin().members().wait().is_ok_and(|members| members.len() == 3)
     });
 

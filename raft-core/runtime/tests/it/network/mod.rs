@@ -1,8 +1,5 @@
 //! Servers on real sockets, with faulty links and misbehaving clients.
 
-#![cfg(feature = "io")]
-#![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "real servers need time")]
-
 mod clients;
 mod limits;
 mod links;
@@ -14,38 +11,21 @@ mod texts;
 
 use std::{
     io::{Read, Write},
-    net::{TcpListener, TcpStream},
-    thread,
-    time::{Duration, Instant},
+    net::TcpStream,
 };
 
 use raft_core::rsm::machines::{Kv, KvCommand};
 use raft_runtime::{Config, Handle, start_with_format};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
-
-fn bind() -> (TcpListener, String) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    (listener, address)
-}
+use crate::harness::LONG_TIMEOUT;
 
 fn start(config: Config) -> Handle<Kv> {
-    start_with_format(config.call_timeout(TIMEOUT), Kv::default()).unwrap()
+    start_with_format(config.call_timeout(LONG_TIMEOUT), Kv::default()).unwrap()
 }
 
 #[track_caller]
 fn put(kv: &Handle<Kv>, key: impl ToString, value: impl Into<bytes::Bytes>) {
     kv.write(KvCommand::put(key.to_string(), value)).wait().unwrap();
-}
-
-#[track_caller]
-fn wait_for(event: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !holds() {
-        assert!(Instant::now() < deadline, "{event} did not happen in {TIMEOUT:?}");
-        thread::sleep(Duration::from_millis(10));
-    }
 }
 
 /// Returns the value of a metric on the page of the server at `address`.

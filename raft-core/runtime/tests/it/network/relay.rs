@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use crate::bind;
+use crate::harness::bind;
 
 /// The state that all relays of one test share.
 #[derive(Default)]

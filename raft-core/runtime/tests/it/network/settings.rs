@@ -17,11 +17,11 @@ use raft_runtime::{
     ClientConfig, Config, Error, Handle, Never, Observer, Runtime, connect_with, start,
 };
 
-use crate::{
-    TIMEOUT, metric,
-    texts::{Query, Site, Texts, single, store},
-    wait_for,
+use super::{
+    metric,
+    texts::{Query, Texts, store},
 };
+use crate::harness::{LONG_TIMEOUT, Network, Servers, Site, single, wait_until};
 
 const MILLISECOND_NS: u64 = 1_000_000;
 
@@ -35,22 +35,24 @@ impl Observer for ElectionTimeout {
 }
 
 struct Cluster {
-    site: Site,
-    servers: Vec<Handle<Texts>>,
+    servers: Servers<Handle<Texts>>,
     election_ms: Arc<AtomicU64>,
 }
 
 impl Cluster {
     fn start(election_ms: u64) -> Self {
-        let mut cluster =
-            Self { site: Site::new(3), servers: Vec::new(), election_ms: Arc::default() };
+        let mut cluster = Self {
+            servers: Servers::on(Site::new(3, Network::Sockets)),
+            election_ms: Arc::default(),
+        };
         cluster.restart([Some(election_ms); 3]);
         cluster
     }
 
     /// Restarts all servers, and returns the election timeout once each has completed a write.
     fn restart(&mut self, election_ms: [Option<u64>; 3]) -> u64 {
-        self.servers.drain(..).for_each(|server| server.shutdown().wait().unwrap());
+        let running = Vec::from_iter(self.servers.ids());
+        self.servers.try_stop(&running).unwrap();
         for (id, election_ms) in (1..).zip(election_ms) {
             let configure = |mut config: Config| {
                 if id == 1 {
@@ -61,17 +63,18 @@ impl Cluster {
                     None => config,
                 }
             };
-            self.servers.push(self.site.start(id, configure));
+            let server = self.servers.start_texts(id, configure);
+            self.servers.insert(id, server);
         }
 
-        for server in self.servers.iter().cycle().take(9) {
-            server.write(store(1)).wait().unwrap();
+        for id in (1..=3).cycle().take(9) {
+            self.servers[id].write(store(1)).wait().unwrap();
         }
         self.election_ms.load(SeqCst)
     }
 
     fn await_timeout(&self, ms: u64) {
-        wait_for("the new timeout", || self.election_ms.load(SeqCst) == ms);
+        wait_until("the new timeout", || self.election_ms.load(SeqCst) == ms);
     }
 }
 
@@ -99,7 +102,7 @@ fn a_new_election_timeout_takes_effect_when_all_voters_have_it() {
 #[test]
 fn only_a_changed_configuration_overrides_an_operator() {
     let mut cluster = Cluster::start(300);
-    cluster.servers[0].admin().change(set_election_timeout(350)).wait().unwrap();
+    cluster.servers[1].admin().change(set_election_timeout(350)).wait().unwrap();
     assert_eq!(cluster.restart([Some(300); 3]), 350);
     assert_eq!(cluster.restart([None; 3]), 350);
     assert_eq!(cluster.restart([Some(300); 3]), 350);
@@ -110,7 +113,7 @@ fn only_a_changed_configuration_overrides_an_operator() {
 
 #[test]
 fn a_named_group_follows_each_change_of_the_configuration_and_no_mere_restart() {
-    let site = Site::new(1);
+    let site = Site::new(1, Network::Sockets);
     let run = |election_ms, calls: &dyn Fn(&Handle<Texts>)| {
         let config = site.config(1).election_timeout(Duration::from_millis(election_ms));
         let host = Runtime::start(config).unwrap();
@@ -121,16 +124,16 @@ fn a_named_group_follows_each_change_of_the_configuration_and_no_mere_restart() 
     };
 
     for ms in [300, 400, 200] {
-        run(ms, &|group| wait_for("the new timeout", || has_election_timeout(group, ms)));
+        run(ms, &|group| wait_until("the new timeout", || has_election_timeout(group, ms)));
     }
     run(200, &|group| group.admin().change(set_election_timeout(350)).wait().unwrap());
     run(200, &|group| assert!(has_election_timeout(group, 350)));
-    run(300, &|group| wait_for("the new timeout", || has_election_timeout(group, 300)));
+    run(300, &|group| wait_until("the new timeout", || has_election_timeout(group, 300)));
 }
 
 #[test]
 fn a_leader_that_was_down_during_an_operators_change_adopts_a_later_configuration() {
-    let site = Site::new(3);
+    let site = Site::new(3, Network::Sockets);
     let start = |id, election_ms| {
         let config = site.config(id).election_timeout(Duration::from_millis(election_ms));
         let host = Runtime::start(config).unwrap();
@@ -139,19 +142,19 @@ fn a_leader_that_was_down_during_an_operators_change_adopts_a_later_configuratio
     };
     let [(first_host, first_group), (second_host, _second_group), (third_host, group)] =
         [1, 2, 3].map(|id| start(id, 300));
-    wait_for("the first transfer", || group.admin().transfer_to(3).wait().is_ok());
+    wait_until("the first transfer", || group.admin().transfer_to(3).wait().is_ok());
     third_host.shutdown().wait().unwrap();
     first_group.admin().change(set_election_timeout(700)).wait().unwrap();
 
     let (_third_host, group) = start(3, 500);
-    wait_for("the second transfer", || group.admin().transfer_to(3).wait().is_ok());
+    wait_until("the second transfer", || group.admin().transfer_to(3).wait().is_ok());
     let _others = [(1, first_host), (2, second_host)].map(|(id, old_host)| {
         old_host.shutdown().wait().unwrap();
         let (host, replica) = start(id, 500);
         replica.write(store(1)).wait().unwrap();
         (host, replica)
     });
-    wait_for("the new timeout", || has_election_timeout(&group, 500));
+    wait_until("the new timeout", || has_election_timeout(&group, 500));
 }
 
 /// A leader accepts a minimum time to live only if that exceeds its maximum election timeout.
@@ -171,7 +174,7 @@ fn a_server_acknowledges_in_time_for_a_client_with_a_shorter_link_timeout() {
     let config = ClientConfig::new(server.address()).link_timeout(Duration::from_secs(1));
     let client = connect_with::<Texts>(config).unwrap();
     let mut watch = client.watch(Query::WrittenBytes);
-    watch.next().timeout(TIMEOUT).wait().unwrap();
+    watch.next().timeout(LONG_TIMEOUT).wait().unwrap();
 
     // The client pings while it watches. If it gave up the connection, it would watch again.
     let requests = || metric(server.address().unwrap(), "requests");

@@ -10,11 +10,8 @@ use std::{
 
 use raft_runtime::{ClientConfig, Error, Handle, Never, Runtime, connect, start};
 
-use crate::{
-    TIMEOUT,
-    texts::{Query, Site, Texts, single, store, together},
-    wait_for,
-};
+use super::texts::{Query, Texts, store, together};
+use crate::harness::{LONG_TIMEOUT, Network, Site, single, wait_until};
 
 /// The shared counter and switch of the replicas that it creates.
 #[derive(Default)]
@@ -58,20 +55,20 @@ fn a_slow_query_that_fails_reports_its_error_after_retries() {
 
 #[test]
 fn a_slow_query_runs_on_one_server() {
-    let site = Site::new(3);
+    let site = Site::new(3, Network::Sockets);
     let probe = Probe::default();
     let servers = [1, 2, 3].map(|id| start(site.config(id), probe.texts()).unwrap());
     lead(&servers[0]);
 
     for handle in [&servers[0], &connect::<Texts>([site.address(1)]).unwrap()] {
-        handle.read(Query::ProduceSlowly(1)).timeout(TIMEOUT).wait().unwrap();
+        handle.read(Query::ProduceSlowly(1)).timeout(LONG_TIMEOUT).wait().unwrap();
         assert_eq!(probe.results.swap(0, SeqCst), 1);
     }
 }
 
 #[test]
 fn a_slow_query_to_a_named_group_runs_on_one_host() {
-    let site = Site::new(3);
+    let site = Site::new(3, Network::Sockets);
     let probe = Probe::default();
     let hosts = [1, 2, 3].map(|id| Runtime::start(site.config(id)).unwrap());
     let groups = hosts.each_ref().map(|host| host.group("texts", probe.texts()).unwrap());
@@ -81,21 +78,21 @@ fn a_slow_query_to_a_named_group_runs_on_one_host() {
 
     let client = Runtime::connect([site.address(1)]).unwrap();
     for handle in [&groups[0], &client.handle::<Texts>("texts").unwrap()] {
-        handle.read(Query::ProduceSlowly(1)).timeout(TIMEOUT).wait().unwrap();
+        handle.read(Query::ProduceSlowly(1)).timeout(LONG_TIMEOUT).wait().unwrap();
         assert_eq!(probe.results.swap(0, SeqCst), 1);
     }
 }
 
 #[test]
 fn a_query_that_hangs_is_answered_by_another_server() {
-    let site = Site::new(3);
+    let site = Site::new(3, Network::Sockets);
     let probe = Probe::default();
     let first = start(site.config(1), probe.texts()).unwrap();
-    let _others = [2, 3].map(|id| site.start(id, |config| config));
+    let _others = [2, 3].map(|id| site.start_texts(id, |config| config));
     lead(&first);
 
     probe.is_blocked.store(true, SeqCst);
-    let result = first.read(Query::Pass).timeout(TIMEOUT / 3).wait();
+    let result = first.read(Query::Pass).timeout(LONG_TIMEOUT / 3).wait();
     probe.is_blocked.store(false, SeqCst);
     result.unwrap();
 }
@@ -144,11 +141,11 @@ fn large_writes_to_a_blocked_group_do_not_end_a_session_in_another() {
     let client = Runtime::connect(host.address()).unwrap();
     let [slow, fast] = ["slow", "fast"].map(|name| client.handle::<Texts>(name).unwrap());
 
-    let writer = slow.session(TIMEOUT).wait().unwrap();
+    let writer = slow.session(LONG_TIMEOUT).wait().unwrap();
     let session = fast.session(Duration::from_secs(6)).wait().unwrap();
     probe.is_blocked.store(true, SeqCst);
     let _read = together([slow.read(Query::Pass)].into_iter());
-    wait_for("the block", || probe.results.load(SeqCst) > 0);
+    wait_until("the block", || probe.results.load(SeqCst) > 0);
 
     let writes = together((0..40).map(|_| writer.write(store(400_000))));
     let end = session.ended().timeout(Duration::from_secs(8)).wait();

@@ -1,7 +1,6 @@
-//! A state machine with large commands and results, and a cluster whose servers can differ.
+//! A state machine with large commands and results.
 
 use std::{
-    net::TcpListener,
     pin::Pin,
     sync::{
         Arc,
@@ -14,9 +13,8 @@ use std::{
 
 use raft_runtime::{Applying, Call, Config, Handle, Machine, Result};
 use serde::{Deserialize, Serialize};
-use tempfile::TempDir;
 
-use crate::{TIMEOUT, bind, wait_for};
+use crate::harness::{LONG_TIMEOUT, Site, wait_until};
 
 /// Counts the bytes that were written, and returns texts of any requested length.
 #[derive(Default, Serialize, Deserialize)]
@@ -76,7 +74,7 @@ impl Machine for Texts {
             }
             Query::Pass => {
                 self.results.fetch_add(1, SeqCst);
-                wait_for("the end of the block", || !self.is_blocked.load(SeqCst));
+                wait_until("the end of the block", || !self.is_blocked.load(SeqCst));
                 String::new()
             }
         }
@@ -87,16 +85,12 @@ pub(crate) fn store(bytes: usize) -> Command {
     Command::Store("x".repeat(bytes))
 }
 
-pub(crate) fn single() -> Config {
-    Config::new().in_memory().listen("127.0.0.1:0").call_timeout(TIMEOUT)
-}
-
 /// Starts all calls, and then returns their results one by one.
 pub(crate) fn together<T, Kind>(
     calls: impl Iterator<Item = Call<T, Kind>>,
 ) -> impl Iterator<Item = Result<T>> {
     let start = |call: Call<T, Kind>| {
-        let mut call = call.timeout(TIMEOUT);
+        let mut call = call.timeout(LONG_TIMEOUT);
         let early = Pin::new(&mut call).poll(&mut Context::from_waker(Waker::noop()));
         (early, call)
     };
@@ -108,32 +102,13 @@ pub(crate) fn together<T, Kind>(
     })
 }
 
-/// The addresses and directories of a cluster, which outlast its servers.
-pub(crate) struct Site {
-    listeners: Vec<(TcpListener, String)>,
-    directory: TempDir,
-}
-
 impl Site {
-    pub(crate) fn new(size: usize) -> Self {
-        Self { listeners: (0..size).map(|_| bind()).collect(), directory: TempDir::new().unwrap() }
-    }
-
-    pub(crate) fn address(&self, id: u64) -> &str {
-        &self.listeners[id as usize - 1].1
-    }
-
-    pub(crate) fn config(&self, id: u64) -> Config {
-        let peers = (1..).zip(self.listeners.iter().map(|(_, address)| address));
-        Config::new()
-            .id(id)
-            .peers(peers)
-            .listener(self.listeners[id as usize - 1].0.try_clone().unwrap())
-            .data(self.directory.path().join(id.to_string()))
-            .call_timeout(TIMEOUT)
-    }
-
-    pub(crate) fn start(&self, id: u64, change: impl FnOnce(Config) -> Config) -> Handle<Texts> {
+    /// Starts the server `id` with [`Texts`].
+    pub(super) fn start_texts(
+        &self,
+        id: u64,
+        change: impl FnOnce(Config) -> Config,
+    ) -> Handle<Texts> {
         raft_runtime::start(change(self.config(id)), Texts::default()).unwrap()
     }
 }

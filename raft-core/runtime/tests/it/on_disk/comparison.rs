@@ -7,7 +7,8 @@ use std::{
 
 use raft_runtime::{Comparison, Health, NodeId, NotCompared, start_on_disk};
 
-use crate::cluster::{Cluster, Server, add, await_total, until};
+use super::cluster::{Cluster, Server, add, await_total};
+use crate::harness::until;
 
 /// Starts a server that commits only for comparisons.
 fn start(cluster: &Cluster, id: u64) -> Server {
@@ -22,7 +23,7 @@ fn compare(server: &Server) -> Comparison {
 /// Compares until all replicas take part, because one may still be connecting.
 fn compare_all(server: &Server) -> Comparison {
     let mut comparison = None;
-    until(server, || comparison.insert(compare(server)).is_complete());
+    until(|| comparison.insert(compare(server)).is_complete());
     comparison.unwrap()
 }
 
@@ -69,7 +70,7 @@ fn a_changed_database_is_named_and_a_failed_export_stops_nothing() {
     for failing in ["export", "piece"] {
         cluster.disk(2).fail(failing);
         let failed = Err(NotCompared::Failed("export: the disk is broken".into()));
-        until(&first, || compare(&first).replicas[1].digest == failed);
+        until(|| compare(&first).replicas[1].digest == failed);
     }
     cluster.disk(2).stop_failing();
     await_total(&second, second.write(1).wait().unwrap());
@@ -78,14 +79,14 @@ fn a_changed_database_is_named_and_a_failed_export_stops_nothing() {
     cluster.disk(3).lock().committed.as_mut().unwrap().total += 1;
     let third = start(&cluster, 3);
     assert_eq!(compare_all(&first).diverged(), [NodeId(3)]);
-    until(&first, || third.health().wait().unwrap() == Health::Diverged);
+    until(|| third.health().wait().unwrap() == Health::Diverged);
 }
 
 #[test]
 fn a_changed_database_is_found_by_default_and_the_check_keeps_the_others_intact() {
     let cluster = Cluster::new(3);
     let start = |id| {
-        let config = cluster.config_with_comparisons(id).data(cluster.path(id));
+        let config = cluster.config_with_comparisons(id);
         start_on_disk(config, cluster.disk(id).open()).unwrap()
     };
     let [first, second, third] = [1, 2, 3].map(start);
@@ -95,7 +96,7 @@ fn a_changed_database_is_found_by_default_and_the_check_keeps_the_others_intact(
     third.shutdown().wait().unwrap();
     cluster.disk(3).lock().committed.as_mut().unwrap().total += 1;
     let third = start(3);
-    until(&first, || third.health().wait().unwrap() == Health::Diverged);
+    until(|| third.health().wait().unwrap() == Health::Diverged);
 
     assert!(cluster.disk(2).count("import") > 0);
     second.shutdown().wait().unwrap();
@@ -112,7 +113,7 @@ fn a_slow_export_delays_neither_writes_nor_the_result() {
 
     let (gate, opened) = std::sync::mpsc::channel();
     cluster.disk(3).lock().export_gate = Some(opened);
-    until(&first, || compare(&first).replicas[2].digest == Err(NotCompared::Late));
+    until(|| compare(&first).replicas[2].digest == Err(NotCompared::Late));
     await_total(&third, first.write(1).wait().unwrap());
 
     drop(gate);
@@ -126,7 +127,7 @@ fn a_key_that_is_written_behind_the_back_of_a_disk_kv_is_found() {
 
     let cluster = Cluster::new(3);
     let servers = [1, 2, 3].map(|id| {
-        let mut database = DiskKv::open(cluster.path(format!("database{id}")), 1 << 20).unwrap();
+        let mut database = DiskKv::open(cluster.path(&format!("database{id}")), 1 << 20).unwrap();
         if id == 2 {
             database.apply(&Applying::default(), KvCommand::put("stray", "1")).unwrap();
         }

@@ -11,7 +11,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use redb::{Database, TableDefinition};
 
-use crate::recorded::{Event, Recorded, after_power_loss};
+use super::recorded::{Event, Recorded, after_power_loss};
 
 const FILE: &str = "state.redb";
 const SUMS_FILE: &str = "state.sums";

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use raft_runtime::{DatabaseError, Error, FailedEntry, Never};
 
-use crate::cluster::{Cluster, INTERVAL, Server, until};
+use super::cluster::{Cluster, INTERVAL, Server};
+use crate::harness::until;
 
 /// Checks that the operation `failing`, which `cause` triggers, stops the server and loses nothing.
 fn assert_stops_server(failing: &'static str, cause: impl Fn(&Server)) {
@@ -42,7 +43,7 @@ fn a_failed_query_goes_to_its_caller_once() {
 /// Returns the entry at which the state machine of `server` has failed, once there is one.
 fn failed_entry(server: &Server) -> FailedEntry {
     let find = || server.admin().status().wait().ok()?.pop()?.status.ok()?.failed_entry;
-    until(server, || find().is_some());
+    until(|| find().is_some());
     find().unwrap()
 }
 

@@ -4,7 +4,7 @@ use std::{thread, time::Duration};
 
 use raft_runtime::{DatabaseError, Error, GroupConfig, Runtime};
 
-use crate::{
+use super::{
     cluster::{Cluster, INTERVAL, add},
     total::Disk,
 };
@@ -34,7 +34,6 @@ fn a_failed_database_stops_only_its_group_which_reopens_from_its_checkpoint() {
 }
 
 #[test]
-#[allow(clippy::disallowed_methods, reason = "a drain blocks until the group has been opened")]
 fn a_group_that_returns_to_a_drained_host_overwrites_its_old_database() {
     let cluster = Cluster::new(2);
     let hosts = [1, 2].map(|id| Runtime::start(cluster.config(id)).unwrap());

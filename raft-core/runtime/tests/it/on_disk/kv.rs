@@ -11,7 +11,7 @@ use raft_runtime::{
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use crate::cluster::Cluster;
+use super::cluster::Cluster;
 
 const CACHE_BYTES: usize = 1 << 20;
 
@@ -142,7 +142,7 @@ fn a_backup_of_the_machine_in_memory_restores_onto_disk() {
     server.admin().backup(old.path("backup")).wait().unwrap();
 
     let new = Cluster::new(1);
-    restore(old.path("backup"), new.path(1)).unwrap();
+    restore(old.path("backup"), new.data(1)).unwrap();
     let machine = DiskKv::open(new.path("state"), CACHE_BYTES).unwrap();
     let server = start_on_disk(new.config(1), machine).unwrap();
     server.write(KvCommand::put("b", "1")).wait().unwrap();

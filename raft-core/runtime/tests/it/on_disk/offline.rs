@@ -7,7 +7,7 @@ use raft_runtime::{
     machines::{Kv, KvAnswer, KvCommand, KvQuery},
 };
 
-use crate::cluster::{Cluster, INTERVAL, Server};
+use super::cluster::{Cluster, INTERVAL, Server};
 
 const UNDO_FILE: &str = "snapshot-18446744073709551615";
 
@@ -30,7 +30,7 @@ fn stopped(count: u64) -> Cluster {
 
 fn back_up(cluster: &Cluster) -> Result<Backup> {
     let machine = OnDisk::new(cluster.disk(1).open());
-    Maintenance::new().backup(cluster.path(1), cluster.path("backup"), machine)
+    Maintenance::new().backup(cluster.data(1), cluster.path("backup"), machine)
 }
 
 /// Backs up the server with a database whose operation number `call` fails.
@@ -51,13 +51,13 @@ fn total(cluster: &Cluster) -> u64 {
 
 fn restored_total(cluster: &Cluster) -> u64 {
     let restored = Cluster::new(1);
-    Maintenance::new().restore(cluster.path("backup"), restored.path(1)).unwrap();
+    Maintenance::new().restore(cluster.path("backup"), restored.data(1)).unwrap();
     total(&restored)
 }
 
 fn restored_keys(cluster: &Cluster) -> KvAnswer {
     let restored = Cluster::new(1);
-    Maintenance::new().restore(cluster.path("backup"), restored.path(1)).unwrap();
+    Maintenance::new().restore(cluster.path("backup"), restored.data(1)).unwrap();
     let server = raft_runtime::start_with_format(restored.config(1), Kv::default()).unwrap();
     server.read(KvQuery::Count).wait().unwrap()
 }
@@ -70,7 +70,7 @@ fn check_failure(count: u64, call: usize, panics: bool) {
     assert!(!cluster.path("backup").exists(), "call {call}");
 
     assert_eq!(total(&cluster), count, "call {call}");
-    assert!(!cluster.path(1).join(UNDO_FILE).exists(), "call {call}");
+    assert!(!cluster.data(1).join(UNDO_FILE).exists(), "call {call}");
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_backup_completes_after_an_interrupted_one() {
 #[test]
 fn the_commit_of_a_backup_is_never_used_without_its_undo_file() {
     let cluster = interrupted(2 * INTERVAL);
-    let file = cluster.path(1).join(UNDO_FILE);
+    let file = cluster.data(1).join(UNDO_FILE);
     let intact = fs::read(&file).unwrap();
 
     for bytes in [&intact[1..], &[]] {
@@ -150,7 +150,7 @@ fn each_named_group_of_a_stopped_host_is_backed_up() {
     }
     host.shutdown().wait().unwrap();
 
-    let dir = cluster.path(1);
+    let dir = cluster.data(1);
     let file = cluster.path("backup");
     let of = |name| Maintenance::new().group(name);
     of("on disk").backup(&dir, &file, OnDisk::new(cluster.disk(1).open())).unwrap();
@@ -191,7 +191,7 @@ fn the_key_value_store_is_backed_up_and_continues() {
         server.shutdown().wait().unwrap();
 
         let file = cluster.path("backup");
-        Maintenance::new().backup(cluster.path(1), &file, OnDisk::new(open())).unwrap();
+        Maintenance::new().backup(cluster.data(1), &file, OnDisk::new(open())).unwrap();
         let server = raft_runtime::start_on_disk(cluster.config(1), open()).unwrap();
         assert_eq!(server.read(KvQuery::Count).wait().unwrap(), KvAnswer::Count(count));
 

@@ -8,7 +8,7 @@ use raft_runtime::{
     start_on_disk,
 };
 
-use crate::cluster::{Cluster, INTERVAL, add, await_total};
+use super::cluster::{Cluster, INTERVAL, add, await_total};
 
 fn database_error<T>(result: Result<T, Error>) -> DatabaseError {
     match result.map(drop) {
@@ -35,7 +35,7 @@ fn a_restart_applies_only_the_entries_after_the_checkpoint() {
     assert_eq!(server.read(()).wait().unwrap(), 5 * INTERVAL);
     assert_eq!(cluster.disk(1).count("apply") as u64, 5 * INTERVAL - committed);
     assert_eq!(cluster.disk(1).count("import") + cluster.disk(1).count("export"), 0);
-    let mut names = fs::read_dir(cluster.path(1)).unwrap().map(|file| file.unwrap().file_name());
+    let mut names = fs::read_dir(cluster.data(1)).unwrap().map(|file| file.unwrap().file_name());
     assert!(!names.any(|name| name.to_string_lossy().starts_with("snapshot")));
 }
 
@@ -80,7 +80,7 @@ fn a_database_of_another_node_group_or_directory_is_rejected() {
 fn a_data_directory_that_is_older_than_the_database_is_rejected() {
     let cluster = Cluster::new(1);
     cluster.crash(cluster.start_with(1));
-    copy(&cluster.path(1), &cluster.path("old"));
+    copy(&cluster.data(1), &cluster.path("old"));
     cluster.crash(cluster.start_with(3 * INTERVAL));
     let old = start_on_disk(cluster.config(1).data(cluster.path("old")), cluster.disk(1).open());
     assert!(matches!(database_error(old), DatabaseError::AheadOfLog { .. }));
@@ -107,7 +107,7 @@ fn a_checkpoint_that_the_journal_has_not_recorded_is_used() {
 fn a_stopped_directory_gives_no_backup_without_its_database() {
     let cluster = Cluster::new(1);
     cluster.crash(cluster.start_with(3 * INTERVAL));
-    let backup = Maintenance::new().backup(cluster.path(1), cluster.path("b"), Kv::default());
+    let backup = Maintenance::new().backup(cluster.data(1), cluster.path("b"), Kv::default());
     assert_eq!(database_error(backup), DatabaseError::NotOnDisk);
 }
 
@@ -118,7 +118,7 @@ fn a_corrupt_data_directory_is_repaired() {
     add(&first, 3 * INTERVAL);
     await_total(&first, 3 * INTERVAL);
     cluster.crash(first);
-    fs::write(cluster.path(1).join("MANIFEST"), "garbage").unwrap();
+    fs::write(cluster.data(1).join("MANIFEST"), "garbage").unwrap();
     await_total(&cluster.start(1).unwrap(), 3 * INTERVAL);
     assert!(cluster.disk(1).count("import") > 0);
 }

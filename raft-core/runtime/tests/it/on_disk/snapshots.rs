@@ -4,10 +4,11 @@ use std::sync::{Arc, mpsc::channel};
 
 use raft_runtime::{DatabaseError, Error, start_on_disk, store::restore};
 
-use crate::{
-    cluster::{Cluster, INTERVAL, add, await_total, until},
+use super::{
+    cluster::{Cluster, INTERVAL, add, await_total},
     recorded::{Event, Recorded},
 };
+use crate::harness::until;
 
 #[test]
 fn a_new_member_gets_an_export_while_writes_continue() {
@@ -18,7 +19,7 @@ fn a_new_member_gets_an_export_while_writes_continue() {
     cluster.disk(1).lock().export_gate = Some(gate);
 
     let second = cluster.start(2).unwrap();
-    until(&first, || cluster.disk(1).count("export") == 1);
+    until(|| cluster.disk(1).count("export") == 1);
     add(&first, 3 * INTERVAL);
     drop(release);
     await_total(&second, 6 * INTERVAL);
@@ -69,7 +70,7 @@ fn a_backup_is_exported_and_restored() {
     cluster.crash(server);
 
     let restored = Cluster::new(1);
-    restore(cluster.path("backup"), restored.path(1)).unwrap();
+    restore(cluster.path("backup"), restored.data(1)).unwrap();
     restored.crash(restored.start_with(1));
     let server = restored.start(1).unwrap();
     assert_eq!(server.read(()).wait().unwrap(), INTERVAL + 4);
@@ -81,7 +82,8 @@ fn small_pieces_of_an_export_are_collected_into_large_writes() {
     let cluster = Cluster::new(1);
     cluster.disk(1).lock().export_padding = 300_000;
     let fs = Recorded::default();
-    let config = cluster.config_without_directory(1).fs(Arc::new(fs.clone()));
+    let config =
+        cluster.config_without_directory(1).no_automatic_comparison().fs(Arc::new(fs.clone()));
     let server = start_on_disk(config, cluster.disk(1).open()).unwrap();
     server.admin().backup(cluster.path("backup")).wait().unwrap();
 

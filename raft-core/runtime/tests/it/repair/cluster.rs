@@ -1,26 +1,17 @@
 //! A cluster of three servers in one process, whose directories a test can copy and damage.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    path::PathBuf,
-    thread::sleep,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, fs, ops::Deref, path::PathBuf, time::Duration};
 
 use raft_core::NodeId;
 use raft_runtime::{
     Config, Handle, Health, NodeStatus, ReadLevel, Result,
     store::{Files, Redb},
-    transport::InProcess,
 };
-use tempfile::TempDir;
 
-use crate::list::Subject;
+use super::list::Subject;
+use crate::harness::{Network, Servers, Site, wait_until};
 
 pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_millis(120);
-/// The time after which a test gives up. Only a failing test waits this long.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The names and contents of the files in a directory.
 pub(crate) type Contents = BTreeMap<String, Vec<u8>>;
@@ -34,34 +25,22 @@ pub(crate) enum Kind {
 pub(crate) const KINDS: [Kind; 2] = [Kind::Files, Kind::Redb];
 
 pub(crate) struct Cluster<M: Subject> {
-    servers: BTreeMap<u64, Handle<M>>,
+    servers: Servers<Handle<M>>,
     kind: Kind,
-    network: InProcess,
-    root: TempDir,
     /// The last number that was acknowledged. The list must hold all numbers from 0 up to it.
     pub(crate) written: u32,
     pub(crate) snapshot_entries: u64,
 }
 
-#[track_caller]
-pub(crate) fn wait_until(event: &str, mut is_reached: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !is_reached() {
-        assert!(began.elapsed() < TIMEOUT, "timed out before {event}");
-        sleep(Duration::from_millis(10));
-    }
-}
-
 pub(crate) fn lose_manifest(cluster: &Cluster<impl Subject>, id: u64) {
-    fs::remove_file(cluster.directory(id).join("MANIFEST")).unwrap();
+    fs::remove_file(cluster.data(id).join("MANIFEST")).unwrap();
 }
 
 impl<M: Subject> Cluster<M> {
     /// Creates a cluster whose servers are not running yet.
     pub(crate) fn new(kind: Kind) -> Self {
-        let network = InProcess::new();
-        let root = tempfile::tempdir().unwrap();
-        Self { servers: BTreeMap::new(), kind, network, root, written: 0, snapshot_entries: 16 }
+        let servers = Servers::on(Site::new(3, Network::InProcess));
+        Self { servers, kind, written: 0, snapshot_entries: 16 }
     }
 
     pub(crate) fn running(kind: Kind, writes: u32) -> Self {
@@ -72,34 +51,24 @@ impl<M: Subject> Cluster<M> {
         cluster
     }
 
-    pub(crate) fn network(&self) -> InProcess {
-        self.network.clone()
-    }
-
-    pub(crate) fn directory(&self, id: u64) -> PathBuf {
-        self.root.path().join(format!("n{id}"))
-    }
-
     /// Returns the file in which a state machine on disk keeps its state.
     pub(crate) fn database(&self, id: u64) -> PathBuf {
-        self.root.path().join(format!("database{id}"))
+        self.path(&format!("database{id}"))
     }
 
     pub(crate) fn config(&self, id: u64) -> Config {
-        self.config_without_directory(id).data(self.directory(id))
+        self.config_without_directory(id).data(self.data(id))
     }
 
     pub(crate) fn config_without_directory(&self, id: u64) -> Config {
-        let config = Config::new().id(id).peers([(1, "a"), (2, "b"), (3, "c")]);
+        let config = self.bare_config(id).peers(self.peers());
         let config = match self.kind {
             Kind::Files => config.store(Files),
             Kind::Redb => config.store(Redb),
         };
 
         config
-            .transport(self.network.clone())
             .election_timeout(ELECTION_TIMEOUT)
-            .call_timeout(TIMEOUT)
             .apply_inline(true)
             .storage_options(|options| {
                 options.segment_bytes = 4 << 10;
@@ -113,7 +82,8 @@ impl<M: Subject> Cluster<M> {
     }
 
     pub(crate) fn start_with(&mut self, id: u64, config: Config) -> Result<()> {
-        self.servers.insert(id, M::start(config, &self.database(id))?);
+        let server = M::start(config, &self.database(id))?;
+        self.servers.insert(id, server);
         Ok(())
     }
 
@@ -122,11 +92,11 @@ impl<M: Subject> Cluster<M> {
     }
 
     pub(crate) fn stop(&mut self, ids: &[u64]) {
-        ids.iter().for_each(|id| self.servers.remove(id).unwrap().shutdown().wait().unwrap());
+        ids.iter().for_each(|id| self.servers.stop(*id));
     }
 
     pub(crate) fn server(&self, id: u64) -> &Handle<M> {
-        &self.servers[&id]
+        &self.servers[id]
     }
 
     pub(crate) fn health(&self, id: u64) -> Health {
@@ -141,7 +111,7 @@ impl<M: Subject> Cluster<M> {
     /// Appends the next `count` numbers through the running server with the lowest id.
     pub(crate) fn write(&mut self, count: u32) {
         for _ in 0..count {
-            let server = self.servers.values().next().unwrap();
+            let server = self.servers.first();
             server.write((self.written + 1, "x".repeat(300))).wait().unwrap();
             self.written += 1;
         }
@@ -154,12 +124,13 @@ impl<M: Subject> Cluster<M> {
     /// Waits until every running server is ready and has all writes. No server may ever return
     /// anything but a prefix of them.
     pub(crate) fn wait_until_healed(&self) {
-        for (id, server) in &self.servers {
+        for id in self.servers.ids() {
+            let server = self.server(id);
             wait_until(&format!("n{id} was healed"), || {
                 let read = server.read(()).level(ReadLevel::Local).timeout(ELECTION_TIMEOUT).wait();
                 let list = read.unwrap_or_default();
                 assert!(self.expected().starts_with(&list), "n{id} has {list:?}");
-                list == self.expected() && self.health(*id) == Health::Ready
+                list == self.expected() && self.health(id) == Health::Ready
             });
         }
     }
@@ -167,7 +138,7 @@ impl<M: Subject> Cluster<M> {
     /// Returns the files of a server. If it is running, they are what a kill would leave.
     pub(crate) fn contents(&self, id: u64) -> Contents {
         let read = || -> Option<Contents> {
-            let files = fs::read_dir(self.directory(id)).ok()?.map(|file| {
+            let files = fs::read_dir(self.data(id)).ok()?.map(|file| {
                 let file = file.ok()?;
                 Some((file.file_name().into_string().ok()?, fs::read(file.path()).ok()?))
             });
@@ -184,22 +155,17 @@ impl<M: Subject> Cluster<M> {
 
     /// Replaces the files of a stopped server.
     pub(crate) fn set_contents(&self, id: u64, contents: &Contents) {
-        let directory = self.directory(id);
+        let directory = self.data(id);
         let _may_be_missing = fs::remove_dir_all(&directory);
         fs::create_dir(&directory).unwrap();
         contents.iter().for_each(|(name, bytes)| fs::write(directory.join(name), bytes).unwrap());
     }
-
-    pub(crate) fn was_rebuilt(&self, id: u64) -> bool {
-        let mut files = fs::read_dir(self.directory(id)).unwrap().flatten();
-        files.any(|file| file.file_name().to_string_lossy().starts_with("damaged."))
-    }
 }
 
-impl<M: Subject> Drop for Cluster<M> {
-    fn drop(&mut self) {
-        for server in self.servers.values() {
-            let _ = server.shutdown().wait();
-        }
+impl<M: Subject> Deref for Cluster<M> {
+    type Target = Site;
+
+    fn deref(&self) -> &Site {
+        &self.servers
     }
 }

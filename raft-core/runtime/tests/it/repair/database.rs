@@ -4,10 +4,11 @@ use std::fs;
 
 use raft_runtime::{DatabaseError, Error, Health, ReadLevel};
 
-use crate::{
-    cluster::{Cluster, ELECTION_TIMEOUT, Kind, lose_manifest, wait_until},
+use super::{
+    cluster::{Cluster, ELECTION_TIMEOUT, Kind, lose_manifest},
     list::ListOnDisk,
 };
+use crate::harness::wait_until;
 
 type OnDisk = Cluster<ListOnDisk>;
 
@@ -27,13 +28,13 @@ fn database(cluster: &OnDisk, id: u64) -> Vec<u8> {
 fn a_leader_that_has_only_the_initial_snapshot_takes_one_with_data() {
     let mut cluster = OnDisk::new(Kind::Files);
     // Node 3 joins later, so nothing else keeps the leader from sending it the initial snapshot.
-    let initial = |cluster: &OnDisk, id| cluster.config(id).peers([(1, "a"), (2, "b")]);
+    let initial = |cluster: &OnDisk, id| cluster.config(id).peers([(1, "n1"), (2, "n2")]);
     cluster.snapshot_entries = 1_000;
     for id in [1, 2] {
         cluster.start_with(id, initial(&cluster, id)).unwrap();
     }
     cluster.snapshot_entries = 2;
-    cluster.start_with(3, cluster.config(3).peers([(3, "c")]).join(["a"])).unwrap();
+    cluster.start_with(3, cluster.config(3).peers([(3, "n3")]).join(["n1"])).unwrap();
     cluster.write(5);
     cluster.wait_until_healed();
     wait_until("node 3 had committed", || cluster.database(3).exists());
@@ -50,7 +51,7 @@ fn a_leader_that_has_only_the_initial_snapshot_takes_one_with_data() {
 fn a_running_server_replaces_a_database_that_has_a_checkpoint() {
     let mut cluster = OnDisk::running(Kind::Files, 20);
     wait_until("node 3 had committed", || cluster.database(3).exists());
-    fs::write(cluster.directory(3).join("FORMAT"), "rot").unwrap();
+    fs::write(cluster.data(3).join("FORMAT"), "rot").unwrap();
     wait_until("the files were set aside", || cluster.was_rebuilt(3));
 
     cluster.write(1);
@@ -96,7 +97,7 @@ fn a_repair_rejects_the_database_of_another_node_or_cluster() {
 fn without_its_record_a_server_repairs_only_with_an_empty_database() {
     let mut cluster = stopped();
     lose_manifest(&cluster, 3);
-    fs::remove_file(cluster.directory(3).join("MEMBERS")).unwrap();
+    fs::remove_file(cluster.data(3).join("MEMBERS")).unwrap();
     let error = cluster.start_with(3, cluster.config(3)).unwrap_err();
     assert!(error.to_string().contains("n3/MANIFEST is damaged"), "{error}");
 

@@ -7,13 +7,14 @@ use std::{
 };
 
 use raft_core::{ConfigAction, ConfigChange, NodeId, Role};
-use raft_runtime::{Error, Health, Maintenance, ReadLevel};
+use raft_runtime::{Error, Health, ReadLevel};
 use tokio::task::JoinSet;
 
-use crate::{
-    cluster::{Cluster, ELECTION_TIMEOUT, Kind, wait_until},
+use super::{
+    cluster::{Cluster, ELECTION_TIMEOUT, Kind},
     list::{List, Subject},
 };
+use crate::harness::wait_until;
 
 fn without_snapshots(writes: u32) -> Cluster<List> {
     let mut cluster = Cluster::new(Kind::Files);
@@ -52,7 +53,7 @@ fn corrupt_write(cluster: &Cluster<List>, id: u64, number: usize) {
     });
     let (name, bytes, at) = commands.nth(number - 1).unwrap();
 
-    let mut file = fs::File::options().write(true).open(cluster.directory(id).join(name)).unwrap();
+    let mut file = fs::File::options().write(true).open(cluster.data(id).join(name)).unwrap();
     file.seek(SeekFrom::Start(at as u64 + 100)).unwrap();
     file.write_all(&[bytes[at + 100] ^ 1]).unwrap();
 }
@@ -118,8 +119,7 @@ fn a_server_waits_for_the_only_intact_copy_and_names_the_entry() {
             .iter()
             .any(|id| cluster.status(*id).is_some_and(|status| status.role == Role::Leader))
     });
-    let recovery =
-        Maintenance::new().transport(cluster.network()).plan_recovery(&[cluster.directory(3)]);
+    let recovery = cluster.maintenance().plan_recovery(&[cluster.data(3)]);
     assert!(matches!(recovery, Err(Error::Config(_))), "{recovery:?}");
 
     cluster.start(&[3]);
@@ -176,7 +176,7 @@ fn an_only_member_starts_if_a_snapshot_covers_the_corrupt_entry() {
     let mut cluster = Cluster::<List>::new(Kind::Files);
     let config = |cluster: &Cluster<List>| {
         let keep_log = |options: &mut raft_core::Options| options.snapshot_keep_entries = 1_000;
-        cluster.config(1).peers([(1, "a")]).options(keep_log)
+        cluster.config(1).peers([(1, "n1")]).options(keep_log)
     };
     cluster.start_with(1, config(&cluster)).unwrap();
     cluster.write(40);
@@ -228,7 +228,7 @@ fn an_only_member_starts_if_the_corrupt_entry_was_saved_with_entries_after_the_s
             options.snapshot_keep_entries = 1_000;
             options.apply_inflight_entries_max = 1;
         };
-        cluster.config(1).peers([(1, "a")]).options(apply_singly)
+        cluster.config(1).peers([(1, "n1")]).options(apply_singly)
     };
     cluster.start_with(1, config(&cluster)).unwrap();
     cluster.write(1);
@@ -252,7 +252,7 @@ fn an_only_member_starts_if_the_corrupt_entry_was_saved_with_entries_after_the_s
 fn a_directory_of_format_3_is_upgraded_once_the_cluster_has_the_rules() {
     let mut cluster = without_snapshots(2);
     cluster.stop(&[1]);
-    let path = cluster.directory(1).join("FORMAT");
+    let path = cluster.data(1).join("FORMAT");
     let current = fs::read_to_string(&path).unwrap();
     let line = current.rsplit_once(' ').unwrap().0.replace("raft-kv 4", "raft-kv 3");
     fs::write(&path, format!("{line} {:08x}\n", crc32fast::hash(line.as_bytes()))).unwrap();

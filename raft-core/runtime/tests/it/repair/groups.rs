@@ -4,11 +4,12 @@ use std::{fs, thread::sleep};
 
 use raft_runtime::{GroupConfig, Handle, Health, Runtime};
 
-use crate::{
-    cluster::{Cluster, ELECTION_TIMEOUT, Kind, lose_manifest, wait_until},
+use super::{
+    cluster::{Cluster, ELECTION_TIMEOUT, Kind, lose_manifest},
     list::List,
     steps::{Configure, JOIN, PLAIN, REPAIRED},
 };
+use crate::harness::wait_until;
 
 fn start_host(cluster: &Cluster<List>, id: u64, configure: Configure) -> Runtime {
     Runtime::start(configure(cluster.config(id))).unwrap()
@@ -34,7 +35,7 @@ fn assert_successor_keeps_its_group(members: &[u64], is_damaged: bool) {
     let removed = cluster.contents(3);
     wait_until("host 3 was removed", || hosts[0].admin().remove(REPAIRED).wait().is_ok());
 
-    fs::remove_dir_all(cluster.directory(3)).unwrap();
+    fs::remove_dir_all(cluster.data(3)).unwrap();
     let successor = start_host(&cluster, 3, JOIN);
     let joining = || GroupConfig::new("list").join();
     let replica = open(&successor, joining());

@@ -19,12 +19,12 @@ macro_rules! in_memory_and_on_disk {
         mod $test {
             #[test]
             fn in_memory() {
-                super::$test::<crate::list::List>();
+                super::$test::<crate::repair::list::List>();
             }
 
             #[test]
             fn on_disk() {
-                super::$test::<crate::list::ListOnDisk>();
+                super::$test::<crate::repair::list::ListOnDisk>();
             }
         }
     )*};

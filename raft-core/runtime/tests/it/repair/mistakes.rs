@@ -4,10 +4,11 @@ use std::fs;
 
 use raft_runtime::{Health, Maintenance};
 
-use crate::{
-    cluster::{Cluster, Contents, Kind, lose_manifest, wait_until},
+use super::{
+    cluster::{Cluster, Contents, Kind, lose_manifest},
     list::{List, Subject, in_memory_and_on_disk},
 };
+use crate::harness::wait_until;
 
 in_memory_and_on_disk!(
     a_directory_of_another_program_is_not_repaired,
@@ -42,7 +43,7 @@ fn a_repair_leaves_the_files_of_others_in_place<M: Subject>() {
     let mut cluster = Cluster::<M>::running(Kind::Files, 1);
     let theirs = files(&["journal-1-1.copy", "group-photo", "damaged.notes"]);
     for (name, bytes) in &theirs {
-        fs::write(cluster.directory(3).join(name), bytes).unwrap();
+        fs::write(cluster.data(3).join(name), bytes).unwrap();
     }
 
     rebuild(&mut cluster, 3);
@@ -74,7 +75,7 @@ fn a_recovery_explains_why_it_cannot_use_a_directory() {
     lose_manifest(&cluster, 2);
 
     let plan_error = |dirs: &[_]| Maintenance::new().plan_recovery(dirs).unwrap_err().to_string();
-    let [first, second] = [1, 2].map(|id| cluster.directory(id));
+    let [first, second] = [1, 2].map(|id| cluster.data(id));
     let twice = plan_error(&[first.clone(), first.join(".")]);
     assert!(twice.contains("are the same directory"), "{twice}");
     let corrupt = plan_error(&[first, second]);
@@ -92,7 +93,7 @@ fn a_replaced_disk_does_not_count_toward_a_surviving_majority<M: Subject>() {
     cluster.set_contents(3, &replaced);
     let _that_disk_had_no_checkpoint = fs::remove_file(cluster.database(3));
 
-    let dirs = [1, 3].map(|id| cluster.directory(id));
+    let dirs = [1, 3].map(|id| cluster.data(id));
     Maintenance::new().recover(&dirs, M::open(&cluster.database(1))).unwrap();
     cluster.start(&[1, 3]);
     cluster.wait_until_healed();
@@ -102,7 +103,7 @@ fn a_damaged_only_voter_stops_instead_of_waiting_for_its_former_peers<M: Subject
     for has_run in [false, true] {
         let mut cluster = Cluster::<M>::running(Kind::Files, 1);
         cluster.stop(&[1, 2, 3]);
-        Maintenance::new().recover(&[cluster.directory(1)], M::open(&cluster.database(1))).unwrap();
+        Maintenance::new().recover(&[cluster.data(1)], M::open(&cluster.database(1))).unwrap();
         if has_run {
             cluster.start(&[1]);
             cluster.write(1);

@@ -1,7 +1,5 @@
 //! Tests of damaged and lost data directories, with real files and three servers in one process.
 
-#![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "real servers need time")]
-
 mod cluster;
 mod database;
 mod entries;

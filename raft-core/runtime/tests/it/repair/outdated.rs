@@ -4,14 +4,15 @@ use std::{fs, thread::sleep};
 
 use raft_core::{ConfigAction, ConfigChange, NodeId};
 
-use crate::{
-    cluster::{Cluster, ELECTION_TIMEOUT, Kind, lose_manifest, wait_until},
+use super::{
+    cluster::{Cluster, ELECTION_TIMEOUT, Kind, lose_manifest},
     list::List,
     steps::{
         AUTO_JOIN, JOIN, PLAIN, REPAIRED, assert_heals_as_voter, assert_stays_out, configuration,
         remove, start, start_as_stuck_learner, stop_before_addition,
     },
 };
+use crate::harness::wait_until;
 
 fn demote(cluster: &Cluster<List>) {
     let action = ConfigAction::Demote { node: REPAIRED };
@@ -37,7 +38,7 @@ fn stop_before_promotion(cluster: &mut Cluster<List>) {
 fn roll_back_members(cluster: &mut Cluster<List>, steps: impl FnOnce(&mut Cluster<List>)) {
     let earlier = cluster.contents(3);
     steps(cluster);
-    fs::write(cluster.directory(3).join("MEMBERS"), &earlier["MEMBERS"]).unwrap();
+    fs::write(cluster.data(3).join("MEMBERS"), &earlier["MEMBERS"]).unwrap();
     lose_manifest(cluster, 3);
 }
 
@@ -72,9 +73,9 @@ fn a_voter_whose_record_goes_back_before_its_promotion_gets_its_vote() {
 fn a_voter_whose_record_goes_back_gets_its_vote_from_a_leader_that_missed_the_repair() {
     let mut cluster = Cluster::running(Kind::Files, 40);
     let joining = |cluster: &Cluster<List>, id, address| {
-        cluster.config(id).peers([(id, address)]).join(["a"])
+        cluster.config(id).peers([(id, address)]).join(["n1"])
     };
-    for (id, address) in [(4, "d"), (5, "e")] {
+    for (id, address) in [(4, "n4"), (5, "n5")] {
         cluster.start_with(id, joining(&cluster, id, address)).unwrap();
         wait_until("the new node was a voter", || configuration(&cluster).is_voter(NodeId(id)));
     }
@@ -128,7 +129,7 @@ fn a_voter_whose_lost_record_comes_back_gets_its_vote() {
     cluster.server(1).admin().add(REPAIRED).wait().unwrap();
     roll_back_members(&mut cluster, |cluster| {
         cluster.stop(&[3]);
-        fs::remove_file(cluster.directory(3).join("MEMBERS")).unwrap();
+        fs::remove_file(cluster.data(3).join("MEMBERS")).unwrap();
         lose_manifest(cluster, 3);
         start(cluster, PLAIN);
         assert_heals_as_voter(cluster);

@@ -5,8 +5,8 @@ use std::{fs, thread::sleep};
 use raft_core::{ConfigAction, ConfigChange, ConfigExpect};
 use raft_runtime::Health;
 
-use crate::{
-    cluster::{Cluster, ELECTION_TIMEOUT, Kind, lose_manifest, wait_until},
+use super::{
+    cluster::{Cluster, ELECTION_TIMEOUT, Kind, lose_manifest},
     list::List,
     steps::{
         AUTO_JOIN, Configure, JOIN, PLAIN, REPAIRED, assert_heals_as_voter, assert_stays_out,
@@ -14,6 +14,7 @@ use crate::{
         stop_before_addition,
     },
 };
+use crate::harness::wait_until;
 
 /// Returns a cluster in which a repair has added the new disk of node 3, which cannot catch up.
 fn half_repaired(configure: Configure) -> Cluster<List> {
@@ -34,7 +35,7 @@ fn start_damaged(cluster: &mut Cluster<List>) {
 fn a_claim_whose_end_a_member_has_missed_does_not_undo_a_removal() {
     for leader in [1, 2] {
         let mut cluster = half_repaired(PLAIN);
-        cluster.start_with(4, cluster.config(4).peers([(4, "d")]).join(["a"])).unwrap();
+        cluster.start_with(4, cluster.config(4).peers([(4, "n4")]).join(["n1"])).unwrap();
         wait_until("node 4 had joined", || cluster.health(4) == Health::Ready);
 
         // Node 1 is down while the repair ends, and does not see node 3 again before the removal.
@@ -112,13 +113,13 @@ fn a_server_that_was_removed_while_it_joined_stays_out_after_damage() {
     let mut cluster = Cluster::running(Kind::Files, 40);
     remove(&cluster);
     cluster.stop(&[3]);
-    fs::remove_dir_all(cluster.directory(3)).unwrap();
+    fs::remove_dir_all(cluster.data(3)).unwrap();
     start_as_stuck_learner(&mut cluster, JOIN);
     cluster.stop(&[3]);
     remove(&cluster);
 
     lose_manifest(&cluster, 3);
-    cluster.start_with(3, cluster.config(3).join(["a"])).unwrap();
+    cluster.start_with(3, cluster.config(3).join(["n1"])).unwrap();
     wait_until("the files were set aside", || cluster.was_rebuilt(3));
     assert_stays_out(&mut cluster);
 }

@@ -9,10 +9,11 @@ use std::{
 use raft_core::NodeId;
 use raft_runtime::{Error, Health, store::StoreError};
 
-use crate::{
-    cluster::{Cluster, ELECTION_TIMEOUT, KINDS, Kind, lose_manifest, wait_until},
+use super::{
+    cluster::{Cluster, ELECTION_TIMEOUT, KINDS, Kind, lose_manifest},
     list::{List, Subject, in_memory_and_on_disk},
 };
+use crate::harness::wait_until;
 
 in_memory_and_on_disk!(
     rot_under_a_running_leader_is_repaired_without_a_restart,
@@ -53,10 +54,10 @@ fn rot_under_a_running_leader_is_repaired_without_a_restart<M: Subject>() {
         let (name, bytes) = files.find(|(name, _)| name.starts_with("journal")).unwrap();
         if kind == Kind::Files {
             // This store would repair corrupt payloads in place, but not the header of its first record.
-            overwrite(&cluster.directory(leader).join(&name), 40);
+            overwrite(&cluster.data(leader).join(&name), 40);
         }
         for (offset, _) in bytes.chunks(64).enumerate().filter(|(_, chunk)| **chunk == [b'x'; 64]) {
-            overwrite(&cluster.directory(leader).join(&name), 64 * offset as u64);
+            overwrite(&cluster.data(leader).join(&name), 64 * offset as u64);
         }
 
         assert_votes(&mut cluster, leader);
@@ -77,7 +78,7 @@ fn a_follower_replaces_a_corrupt_snapshot_in_an_idle_cluster() {
     wait_until("there was a snapshot", || snapshots(id).count() > 0);
 
     let corrupt: Vec<_> = snapshots(id).collect();
-    corrupt.iter().for_each(|name| overwrite(&cluster.directory(id).join(name), 5));
+    corrupt.iter().for_each(|name| overwrite(&cluster.data(id).join(name), 5));
     wait_until("there was a new snapshot", || snapshots(id).any(|name| !corrupt.contains(&name)));
     assert!(!cluster.was_rebuilt(id));
 }
@@ -99,7 +100,7 @@ fn a_leader_with_a_corrupt_snapshot_catches_up_the_follower_that_its_quorum_need
     let files = cluster.contents(1).into_keys();
     let snapshots: Vec<_> = files.filter(|name| name.starts_with("snapshot")).collect();
     assert!(!snapshots.is_empty());
-    snapshots.iter().for_each(|name| overwrite(&cluster.directory(1).join(name), 5));
+    snapshots.iter().for_each(|name| overwrite(&cluster.data(1).join(name), 5));
 
     cluster.start(&[3]);
     cluster.write(1);
@@ -112,7 +113,7 @@ fn the_scrub_finds_rot_in_the_small_files<M: Subject>() {
         let cluster = Cluster::<M>::running(Kind::Files, 0);
         // A server rewrites its manifest with every save.
         wait_until("the rot was found", || {
-            overwrite(&cluster.directory(2).join(name), 20);
+            overwrite(&cluster.data(2).join(name), 20);
             cluster.health(2) == Health::Damaged || cluster.was_rebuilt(2)
         });
     }
@@ -214,7 +215,7 @@ fn a_node_finds_its_peers_without_its_log_and_stays_a_learner<M: Subject>() {
 
     cluster.stop(&[3]);
     lose_manifest(&cluster, 3);
-    cluster.start_with(3, cluster.config(3).peers([(3, "c")])).unwrap();
+    cluster.start_with(3, cluster.config(3).peers([(3, "n3")])).unwrap();
     wait_until("the files were set aside", || cluster.was_rebuilt(3));
     cluster.wait_until_healed();
 
@@ -227,7 +228,7 @@ fn a_node_finds_its_peers_without_its_log_and_stays_a_learner<M: Subject>() {
 fn a_server_whose_directory_is_deleted_stops<M: Subject>() {
     for kind in KINDS {
         let cluster = Cluster::<M>::running(kind, 1);
-        fs::rename(cluster.directory(3), cluster.directory(4)).unwrap();
+        fs::rename(cluster.data(3), cluster.data(4)).unwrap();
         let Err(Error::Store(error)) = cluster.server(3).stopped().wait() else { panic!() };
         assert!(matches!(*error, StoreError::Gone { .. }), "{error}");
     }

@@ -12,10 +12,11 @@ use std::{
 
 use raft_runtime::store::{Fs, FsFile, FsLock, OsFs};
 
-use crate::{
-    cluster::{Cluster, Kind, wait_until},
+use super::{
+    cluster::{Cluster, Kind},
     list::List,
 };
+use crate::harness::wait_until;
 
 /// A directory in which each snapshot file fails after it has been created, until there is room.
 #[derive(Debug)]
@@ -89,8 +90,8 @@ impl Fs for Full {
 fn failed_transfers_do_not_use_up_the_space_for_the_next_one() {
     let mut cluster = Cluster::<List>::running(Kind::Files, 20);
     cluster.stop(&[3]);
-    fs::remove_file(cluster.directory(3).join("MANIFEST")).unwrap();
-    let full = Full::new(cluster.directory(3));
+    fs::remove_file(cluster.data(3).join("MANIFEST")).unwrap();
+    let full = Full::new(cluster.data(3));
     cluster.start_with(3, cluster.config_without_directory(3).fs(full.clone())).unwrap();
 
     // A node that waits for a snapshot writes nothing to its log, so no write can trigger the cleanup.

@@ -15,18 +15,19 @@ use raft_runtime::{
     store::{Fs, FsFile, FsLock, OsFs},
 };
 
-use crate::{
-    cluster::{Cluster, ELECTION_TIMEOUT, lose_manifest, wait_until},
+use super::{
+    cluster::{Cluster, ELECTION_TIMEOUT, lose_manifest},
     list::List,
     space::Full,
 };
+use crate::harness::wait_until;
 
 pub(crate) const REPAIRED: NodeId = NodeId(3);
 
 pub(crate) type Configure = fn(Config) -> Config;
 
 pub(crate) const PLAIN: Configure = |config| config;
-pub(crate) const JOIN: Configure = |config| config.join(["a"]);
+pub(crate) const JOIN: Configure = |config| config.join(["n1"]);
 pub(crate) const AUTO_JOIN: Configure = Config::auto_join;
 
 /// A directory that blocks a repair when it sets the files aside, until the test opens the gate.
@@ -114,7 +115,7 @@ pub(crate) fn repair_up_to_gate(cluster: &mut Cluster<List>, configure: Configur
 
 /// Starts the damaged node 3, and blocks its repair when it sets the files aside.
 pub(crate) fn start_up_to_gate(cluster: &mut Cluster<List>, configure: Configure) -> Arc<Gate> {
-    let dir = OsFs::new(cluster.directory(3)).unwrap();
+    let dir = OsFs::new(cluster.data(3)).unwrap();
     let gate = Arc::new(Gate { dir, is_reached: false.into(), is_open: false.into() });
     let config = cluster.config_without_directory(3).fs(gate.clone());
     cluster.start_with(3, configure(config)).unwrap();
@@ -137,7 +138,7 @@ pub(crate) fn stop_before_addition(cluster: &mut Cluster<List>, configure: Confi
 }
 
 pub(crate) fn start_as_stuck_learner(cluster: &mut Cluster<List>, configure: Configure) {
-    let config = cluster.config_without_directory(3).fs(Full::new(cluster.directory(3)));
+    let config = cluster.config_without_directory(3).fs(Full::new(cluster.data(3)));
     cluster.start_with(3, configure(config)).unwrap();
 
     wait_until("node 3 was a learner", || {

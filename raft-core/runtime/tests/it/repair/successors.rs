@@ -5,14 +5,15 @@ use std::{fs, thread::sleep};
 use raft_core::{ConfigAction, ConfigChange, Incarnation};
 use raft_runtime::Health;
 
-use crate::{
-    cluster::{Cluster, Contents, ELECTION_TIMEOUT, Kind, lose_manifest, wait_until},
+use super::{
+    cluster::{Cluster, Contents, ELECTION_TIMEOUT, Kind, lose_manifest},
     list::List,
     steps::{
         AUTO_JOIN, Configure, JOIN, PLAIN, REPAIRED, assert_heals_as_voter, assert_stays_out,
         configuration, remove, start, start_up_to_gate,
     },
 };
+use crate::harness::wait_until;
 
 /// The stopped server that has taken the id of node 3.
 struct Successor {
@@ -24,7 +25,7 @@ struct Successor {
 /// The directory of node 3 then has its earlier files back.
 fn join_successor(cluster: &mut Cluster<List>) -> Successor {
     let predecessor = cluster.contents(3);
-    fs::remove_dir_all(cluster.directory(3)).unwrap();
+    fs::remove_dir_all(cluster.data(3)).unwrap();
     start(cluster, JOIN);
     assert_heals_as_voter(cluster);
     cluster.stop(&[3]);
@@ -50,7 +51,7 @@ fn without_node_3() -> Cluster<List> {
 
 /// Lets an empty server ask for the id of the stopped node 3 for a while, and returns its files.
 fn try_to_join(cluster: &mut Cluster<List>) -> Contents {
-    fs::remove_dir_all(cluster.directory(3)).unwrap();
+    fs::remove_dir_all(cluster.data(3)).unwrap();
     start(cluster, JOIN);
     sleep(10 * ELECTION_TIMEOUT);
     cluster.stop(&[3]);
@@ -73,7 +74,7 @@ fn start_until_set_aside(cluster: &mut Cluster<List>) {
 
 /// Repairs the stopped node 3 after the loss of its log and its file `MEMBERS`, and stops it again.
 fn repair_without_record(cluster: &mut Cluster<List>) {
-    fs::remove_file(cluster.directory(3).join("MEMBERS")).unwrap();
+    fs::remove_file(cluster.data(3).join("MEMBERS")).unwrap();
     lose_manifest(cluster, 3);
     start(cluster, PLAIN);
     assert_heals_as_voter(cluster);
@@ -318,7 +319,7 @@ fn a_server_that_was_removed_while_it_was_not_listed_does_not_displace_an_older_
 fn a_server_that_was_removed_during_a_repair_without_its_record_does_not_displace_its_successor() {
     let mut cluster = Cluster::running(Kind::Files, 40);
     cluster.stop(&[3]);
-    fs::remove_file(cluster.directory(3).join("MEMBERS")).unwrap();
+    fs::remove_file(cluster.data(3).join("MEMBERS")).unwrap();
     lose_manifest(&cluster, 3);
     remove_during_repair(&mut cluster, PLAIN);
     let successor = join_successor(&mut cluster);
@@ -370,7 +371,7 @@ fn a_role_that_was_granted_after_a_removal_survives_a_lost_or_outdated_record() 
         cluster.start(&[2]);
         assert_stays_out(&mut cluster);
 
-        let record = cluster.directory(3).join("MEMBERS");
+        let record = cluster.data(3).join("MEMBERS");
         if is_record_lost {
             fs::remove_file(record).unwrap();
         } else {

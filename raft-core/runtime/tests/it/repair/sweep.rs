@@ -15,10 +15,11 @@ use std::{
 
 use raft_runtime::Health;
 
-use crate::{
-    cluster::{Cluster, Contents, ELECTION_TIMEOUT, KINDS, Kind, wait_until},
+use super::{
+    cluster::{Cluster, Contents, ELECTION_TIMEOUT, KINDS, Kind},
     list::List,
 };
+use crate::harness::wait_until;
 
 const SECTOR: usize = 512;
 const THREADS: usize = 16;

@@ -3,11 +3,12 @@
 use raft_core::{ConfigAction, ConfigChange};
 use raft_runtime::{Error, Result};
 
-use crate::{
-    cluster::{Cluster, Contents, KINDS, Kind, wait_until},
+use super::{
+    cluster::{Cluster, Contents, KINDS, Kind},
     list::List,
     steps::{REPAIRED, configuration},
 };
+use crate::harness::wait_until;
 
 /// Returns a running cluster of the voters 1 and 3.
 fn pair(kind: Kind, snapshot_entries: u64) -> Cluster<List> {
@@ -20,7 +21,7 @@ fn pair(kind: Kind, snapshot_entries: u64) -> Cluster<List> {
 }
 
 fn start(cluster: &mut Cluster<List>, id: u64) -> Result<()> {
-    cluster.start_with(id, cluster.config(id).peers([(1, "a"), (3, "c")]))
+    cluster.start_with(id, cluster.config(id).peers([(1, "n1"), (3, "n3")]))
 }
 
 fn write_to_both(cluster: &mut Cluster<List>) {

@@ -1,6 +1,6 @@
 //! Tests of the rights that each kind of certificate grants.
 
-use std::{collections::BTreeMap, fs, net::TcpListener, time::Duration};
+use std::{collections::BTreeMap, fs, time::Duration};
 
 use raft_core::{
     ConfigExpect, StageId,
@@ -15,44 +15,42 @@ use raft_runtime::{
     LogIndex, Never, NodeId, Runtime, connect_with, start,
     transport::{Certificates, Tls, Transport},
 };
-use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::{Queue, enqueue, single, wait_until};
-
-const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+use super::{Queue, enqueue};
+use crate::harness::{LONG_TIMEOUT, Network, Servers, Site, quick_elections, single, wait_until};
 
 struct Cluster {
-    directory: TempDir,
+    servers: Servers<Handle<Queue>>,
+    /// The address at which each server has last run.
     addresses: BTreeMap<u64, String>,
-    servers: BTreeMap<u64, Handle<Queue>>,
 }
 
 impl Cluster {
     /// Creates certificates for five nodes, and starts the first `size` of them.
     fn new(size: u64) -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        Certificates::new(directory.path()).create(1..=5).unwrap();
-        let listeners: Vec<_> = (1..=size).map(|id| (id, listener())).collect();
-        let address = |listener: &TcpListener| listener.local_addr().unwrap().to_string();
-        let addresses = listeners.iter().map(|(id, listener)| (*id, address(listener))).collect();
+        let site = Site::new(size, Network::Sockets).with(quick_elections);
+        let addresses = BTreeMap::from_iter(site.peers());
+        let mut cluster = Self { servers: Servers::on(site), addresses };
+        cluster.certificates().create(1..=5).unwrap();
 
-        let mut cluster = Self { directory, addresses, servers: BTreeMap::new() };
-        for (id, listener) in listeners {
-            cluster.start(id, |config, peers| config.listener(listener).peers(peers));
-        }
-        cluster.servers.keys().for_each(|id| cluster.await_ready(*id));
+        (1..=size).for_each(|id| cluster.start(id, |config, peers| config.peers(peers)));
+        (1..=size).for_each(|id| cluster.await_ready(id));
         cluster
     }
 
+    fn certificates(&self) -> Certificates {
+        Certificates::new(self.servers.path("certificates"))
+    }
+
     fn tls(&self, name: &str) -> Tls {
-        Tls::from_pem(fs::read(self.directory.path().join(format!("{name}.pem"))).unwrap()).unwrap()
+        let file = self.servers.path(&format!("certificates/{name}.pem"));
+        Tls::from_pem(fs::read(file).unwrap()).unwrap()
     }
 
     fn start(&mut self, id: u64, configure: impl FnOnce(Config, BTreeMap<u64, String>) -> Config) {
-        let config = Config::new().id(id).data(self.directory.path().join(id.to_string()));
-        let config = config.transport(self.tls(&format!("n{id}"))).call_timeout(CALL_TIMEOUT);
-        let config = config.election_timeout(Duration::from_millis(200));
+        let config = self.servers.bare_config(id).data(self.servers.data(id));
+        let config = config.transport(self.tls(&format!("n{id}")));
 
         let server = start(configure(config, self.addresses.clone()), Queue::default()).unwrap();
         self.addresses.insert(id, server.address().unwrap().into());
@@ -62,19 +60,20 @@ impl Cluster {
     /// Starts a server at a new address, and makes it join if its directory is empty.
     fn join(&mut self, id: u64) {
         self.addresses.remove(&id);
-        self.start(id, |config, peers| config.listener(listener()).join(peers.into_values()));
+        self.start(id, |config, peers| config.join(peers.into_values()));
     }
 
     fn stop(&mut self, id: u64) {
-        self.servers.remove(&id).unwrap().shutdown().wait().unwrap();
+        self.servers.stop(id);
+        self.servers.close_port(id);
     }
 
     fn await_ready(&self, id: u64) {
-        wait_until("a server is ready", || self.servers[&id].health().wait().unwrap().is_ready());
+        wait_until("a server is ready", || self.servers[id].health().wait().unwrap().is_ready());
     }
 
     fn client(&self, id: u64, tls: Tls) -> Handle<Queue> {
-        let config = ClientConfig::new([&self.addresses[&id]]).call_timeout(CALL_TIMEOUT);
+        let config = ClientConfig::new([&self.addresses[&id]]).call_timeout(LONG_TIMEOUT);
         connect_with(config.transport(tls)).unwrap()
     }
 
@@ -84,10 +83,6 @@ impl Cluster {
             result.is_err_and(|error| error.to_string().contains("is revoked"))
         });
     }
-}
-
-fn listener() -> TcpListener {
-    TcpListener::bind("127.0.0.1:0").unwrap()
 }
 
 fn assert_forbidden(admin: &Admin) {
@@ -126,7 +121,7 @@ fn a_forbidden_operator_command_is_counted() {
     let error = client.admin().skip(LogIndex(1), 1).wait().unwrap_err();
     assert_eq!(error.to_string(), Never::Forbidden.to_string());
 
-    let metrics = cluster.servers[&1].metrics().wait().unwrap();
+    let metrics = cluster.servers[1].metrics().wait().unwrap();
     let counts_one = |line: &str| line.contains("forbidden_requests_total") && line.ends_with(" 1");
     assert!(metrics.lines().any(counts_one), "{metrics}");
 }
@@ -134,12 +129,11 @@ fn a_forbidden_operator_command_is_counted() {
 #[test]
 fn a_client_certificate_cannot_administer_a_named_group() {
     let cluster = Cluster::new(0);
-    let host =
-        Runtime::start(single().transport(cluster.tls("n1")).call_timeout(CALL_TIMEOUT)).unwrap();
+    let host = Runtime::start(single().transport(cluster.tls("n1"))).unwrap();
     let _replica = host.group(GroupConfig::new("a"), Queue::default()).unwrap();
     let open = |name| {
         let config = ClientConfig::new(host.address()).transport(cluster.tls(name));
-        Runtime::connect_with(config.call_timeout(CALL_TIMEOUT))
+        Runtime::connect_with(config.call_timeout(LONG_TIMEOUT))
             .unwrap()
             .handle::<Queue>("a")
             .unwrap()
@@ -189,17 +183,17 @@ async fn a_client_certificate_cannot_administer_in_the_earlier_protocol() {
 fn the_certificate_of_a_removed_node_is_revoked_everywhere() {
     let mut cluster = Cluster::new(4);
     let old = cluster.tls("n4");
-    let admin = cluster.servers[&4].admin();
+    let admin = cluster.servers[4].admin();
     let connected = cluster.client(1, old.clone());
     connected.write(enqueue("a")).wait().unwrap();
 
     cluster.stop(3);
     admin.transfer_to(4).wait().unwrap();
     admin.remove(4).wait().unwrap();
-    let metrics_contain = |peer: &str| cluster.servers[&1].metrics().wait().unwrap().contains(peer);
-    wait_until("n4 knows", || cluster.servers[&4].health().wait().unwrap() == Health::NotMember);
+    let metrics_contain = |peer: &str| cluster.servers[1].metrics().wait().unwrap().contains(peer);
+    wait_until("n4 knows", || cluster.servers[4].health().wait().unwrap() == Health::NotMember);
     wait_until("n4 is disconnected", || {
-        let servers = cluster.servers[&1].admin().status().wait().unwrap();
+        let servers = cluster.servers[1].admin().status().wait().unwrap();
         servers.iter().all(|server| server.id != NodeId(4)) && !metrics_contain("peer=\"4\"")
     });
 
@@ -209,7 +203,7 @@ fn the_certificate_of_a_removed_node_is_revoked_everywhere() {
 
     // The removed node cannot add itself again, while a new one can join.
     cluster.stop(4);
-    fs::remove_dir_all(cluster.directory.path().join("4")).unwrap();
+    fs::remove_dir_all(cluster.servers.data(4)).unwrap();
     for id in [4, 3, 5] {
         cluster.join(id);
     }
@@ -217,11 +211,11 @@ fn the_certificate_of_a_removed_node_is_revoked_everywhere() {
         cluster.await_ready(id);
         cluster.await_rejection(id, &old);
     }
-    assert!(!cluster.servers[&1].admin().members().wait().unwrap().contains(&NodeId(4)));
+    assert!(!cluster.servers[1].admin().members().wait().unwrap().contains(&NodeId(4)));
 
     // A new certificate lets the id return, and does not revive the old one.
     cluster.stop(4);
-    Certificates::new(cluster.directory.path()).renew().create([4]).unwrap();
+    cluster.certificates().renew().create([4]).unwrap();
     cluster.join(4);
     cluster.await_ready(4);
 
@@ -234,14 +228,14 @@ fn the_certificate_of_a_removed_node_is_revoked_everywhere() {
 #[test]
 fn a_repair_does_not_revoke_the_certificate() {
     let mut cluster = Cluster::new(3);
-    cluster.servers[&3].write(enqueue("a")).wait().unwrap();
+    cluster.servers[3].write(enqueue("a")).wait().unwrap();
     assert_third_server_is_repaired(&mut cluster);
 }
 
 #[test]
 fn a_repair_does_not_complete_a_removal_that_was_truncated() {
     let mut cluster = Cluster::new(3);
-    let admin = cluster.servers[&1].admin();
+    let admin = cluster.servers[1].admin();
     wait_until("n1 leads", || admin.transfer_to(1).wait().is_ok());
     let expect = Some(ConfigExpect::Index(admin.configuration().wait().unwrap().index));
     let action = ConfigAction::Remove { node: NodeId(3) };
@@ -254,7 +248,7 @@ fn a_repair_does_not_complete_a_removal_that_was_truncated() {
     cluster.stop(1);
     cluster.join(2);
     cluster.join(3);
-    cluster.servers[&3].write(enqueue("a")).wait().unwrap();
+    cluster.servers[3].write(enqueue("a")).wait().unwrap();
     cluster.join(1);
     cluster.await_ready(1);
 
@@ -265,7 +259,7 @@ fn a_repair_does_not_complete_a_removal_that_was_truncated() {
 fn assert_third_server_is_repaired(cluster: &mut Cluster) {
     cluster.stop(3);
 
-    let data = cluster.directory.path().join("3");
+    let data = cluster.servers.data(3);
     let files = || fs::read_dir(&data).unwrap().map(|file| file.unwrap());
     for file in files().filter(|file| file.file_name().to_str().unwrap().contains("journal")) {
         fs::write(file.path(), [0x55; 4_096]).unwrap();
@@ -274,5 +268,5 @@ fn assert_third_server_is_repaired(cluster: &mut Cluster) {
     cluster.join(3);
     cluster.await_ready(3);
     assert!(files().any(|file| file.file_name().to_str().unwrap().starts_with("damaged.")));
-    assert_eq!(cluster.servers[&3].read(()).wait().unwrap(), 1);
+    assert_eq!(cluster.servers[3].read(()).wait().unwrap(), 1);
 }

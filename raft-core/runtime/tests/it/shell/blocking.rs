@@ -2,23 +2,25 @@
 
 use std::{
     pin::Pin,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, mpsc},
     task::{Context, Waker},
     thread,
     time::Duration,
 };
 
-use raft_runtime::{Applying, Config, Error, Handle, Machine, start};
-use serde::{Deserialize, Serialize};
+use raft_runtime::{Config, Error, Handle, start};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::{Queue, enqueue, single};
+use super::{Queue, enqueue};
+use crate::{
+    harness::{LONG_TIMEOUT, single},
+    machines::Hooked,
+};
 
-const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 const SHORT_TIMEOUT: Duration = Duration::from_millis(100);
 
 fn queue_on(runtime: &Runtime) -> Handle<Queue> {
-    let config = single().executor(runtime.handle().clone()).call_timeout(LONG_TIMEOUT);
+    let config = single().executor(runtime.handle().clone());
     start(config, Queue::default()).unwrap()
 }
 
@@ -64,7 +66,7 @@ fn waiting_on_a_thread_that_the_executor_does_not_need_works() {
     let blocking = runtime.spawn_blocking(move || queue.write(enqueue("a")).wait());
     runtime.block_on(blocking).unwrap().unwrap();
 
-    let elsewhere = start(single().call_timeout(LONG_TIMEOUT), Queue::default()).unwrap();
+    let elsewhere = start(single(), Queue::default()).unwrap();
     runtime.block_on(async { elsewhere.write(enqueue("a")).wait() }).unwrap();
 
     let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
@@ -88,36 +90,20 @@ fn waiting_on_another_thread_outlasts_a_pause_of_the_executor() {
     }
 }
 
-/// Waits inside `apply` until its own server has stopped, and replies with the error.
-#[derive(Serialize, Deserialize)]
-struct WaitsForItself {
-    #[serde(skip)]
-    own: Arc<OnceLock<Handle<Self>>>,
-}
-
-impl Machine for WaitsForItself {
-    type Command = ();
-    type Reply = String;
-    type Query = ();
-    type Answer = ();
-
-    fn apply(&mut self, _: &Applying, (): ()) -> String {
-        self.own.get().unwrap().stopped().wait().unwrap_err().to_string()
-    }
-
-    fn query(&self, (): ()) {}
-}
-
+/// Returns the error of a state machine that waits inside `apply` until its own server has stopped.
 fn error_inside_apply(config: Config) -> String {
-    let own = Arc::new(OnceLock::new());
-    let server =
-        start(config.call_timeout(SHORT_TIMEOUT), WaitsForItself { own: Arc::clone(&own) })
-            .unwrap();
+    let own = Arc::new(OnceLock::<Handle<Hooked>>::new());
+    let (sender, errors) = mpsc::channel();
+    let shared = Arc::clone(&own);
+    let machine = Hooked::in_apply(move || {
+        sender.send(shared.get().unwrap().stopped().wait().unwrap_err().to_string()).unwrap();
+    });
+    let server = start(config.call_timeout(SHORT_TIMEOUT), machine).unwrap();
     own.get_or_init(|| server.clone());
 
-    let error = server.write(()).timeout(LONG_TIMEOUT).wait().unwrap();
+    server.write(()).timeout(LONG_TIMEOUT).wait().unwrap();
     server.shutdown().timeout(LONG_TIMEOUT).wait().unwrap();
-    error
+    errors.try_recv().unwrap()
 }
 
 #[test]

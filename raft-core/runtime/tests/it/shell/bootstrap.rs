@@ -14,7 +14,8 @@ use raft_runtime::{
     transport::{Connection, InProcess, Listener, Transport},
 };
 
-use crate::{Queue, enqueue, wait_until};
+use super::{Queue, enqueue};
+use crate::harness::wait_until;
 
 const PEERS: [(u64, &str); 3] = [(1, "n1"), (2, "n2"), (3, "n3")];
 const SHORT: Duration = Duration::from_secs(1);

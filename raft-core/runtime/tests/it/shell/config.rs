@@ -12,7 +12,8 @@ use raft_runtime::{
     transport::{Connection, Listener},
 };
 
-use crate::{Queue, single, start_error};
+use super::{Queue, start_error};
+use crate::harness::single;
 
 #[test]
 fn mistakes_on_the_command_line_are_explained() {

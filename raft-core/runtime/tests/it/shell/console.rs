@@ -4,11 +4,11 @@ use std::process::Command;
 
 use raft_runtime::{Runtime, start};
 
-use crate::{
+use super::{
     Queue, enqueue,
     processes::{executable, free_addresses},
-    single,
 };
+use crate::harness::single;
 
 /// Runs a command of an example in an empty directory, and checks its exit code and output.
 #[track_caller]

@@ -8,25 +8,17 @@ use std::{
     time::Duration,
 };
 
-use raft_runtime::{
-    Config, Error, Handle, Health, Never, NodeId, Runtime, start, transport::InProcess,
-};
+use raft_runtime::{Config, Error, Handle, Health, Never, NodeId, Runtime, start};
 
-use crate::{Command, Queue, disk::Disk, enqueue, wait_until};
+use super::{Command, Queue, disk::Disk, enqueue};
+use crate::harness::{Network, Site, quick_elections, wait_until};
 
 /// Returns the configurations of three servers, and their disks.
 fn three() -> ([Config; 3], [Arc<Disk>; 3]) {
-    let network = InProcess::new();
+    let site = Site::new(3, Network::InProcess).with(quick_elections);
     let disks = <[Arc<Disk>; 3]>::default();
-    let configs = [1, 2, 3].map(|id| {
-        Config::new()
-            .id(id)
-            .fs(disks[id as usize - 1].directory())
-            .peers([(1, "n1"), (2, "n2"), (3, "n3")])
-            .transport(network.clone())
-            .election_timeout(Duration::from_millis(200))
-            .call_timeout(Duration::from_secs(60))
-    });
+    let configs = [1, 2, 3]
+        .map(|id| site.config_without_directory(id).fs(disks[id as usize - 1].directory()));
     (configs, disks)
 }
 

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use raft_runtime::connect;
 
-use crate::{
+use super::{
     Queue,
     processes::{Server, eventually, executable, free_addresses},
 };

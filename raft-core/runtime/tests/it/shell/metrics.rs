@@ -12,7 +12,8 @@ use std::{
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use raft_runtime::{Config, Handle, start, transport::InProcess};
 
-use crate::{Queue, enqueue, single};
+use super::{Queue, enqueue};
+use crate::harness::{single, until};
 
 /// Records the gauges by their name and the values of their labels, such as `raft_term raft 1`.
 #[derive(Default)]

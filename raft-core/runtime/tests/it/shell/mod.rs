@@ -1,7 +1,5 @@
 //! Tests of the configuration, the transports and the I/O shell, with real threads and sockets.
 
-#![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "real servers need time")]
-
 #[cfg(feature = "tls")]
 mod access;
 mod blocking;
@@ -59,20 +57,6 @@ impl Machine for Queue {
 
 fn enqueue(item: &str) -> Command {
     Command::Enqueue { item: item.into() }
-}
-
-/// A cluster of one, in memory and at a free port.
-fn single() -> Config {
-    Config::new().in_memory().listen("127.0.0.1:0")
-}
-
-#[track_caller]
-fn wait_until(event: &str, mut condition: impl FnMut() -> bool) {
-    let start = std::time::Instant::now();
-    while !condition() {
-        assert!(start.elapsed().as_secs() < 60, "timed out waiting until {event}");
-        std::thread::sleep(std::time::Duration::from_millis(10));
-    }
 }
 
 /// Returns the value of the sample `name` on a page of metrics.

@@ -7,10 +7,13 @@ use std::{
     time::Duration,
 };
 
-use raft_runtime::{Applying, Config, Handle, Health, Machine, Replicated, start};
-use serde::{Deserialize, Serialize};
+use raft_runtime::{Config, Handle, Health, Replicated, start};
 
-use crate::{Queue, disk::Disk, enqueue, sample, single, wait_until};
+use super::{Queue, disk::Disk, enqueue, sample};
+use crate::{
+    harness::{Network, Site, single, wait_until},
+    machines::Hooked,
+};
 
 /// Returns the whole HTTP response, including its head.
 fn get(server: &Handle<impl Replicated>, path: &str) -> String {
@@ -54,39 +57,20 @@ fn a_server_without_a_quorum_is_live_but_not_ready() {
     }
 }
 
-static GATE: Mutex<()> = Mutex::new(());
-/// Held by the test that uses `GATE`.
-static GATE_OWNER: Mutex<()> = Mutex::new(());
-
-/// A state machine that a test can stall by locking `GATE`.
-#[derive(Serialize, Deserialize)]
-struct Gated {
-    waits_for_gate: bool,
-}
-
-impl Machine for Gated {
-    type Command = ();
-    type Reply = ();
-    type Query = ();
-    type Answer = ();
-
-    fn apply(&mut self, _: &Applying, (): ()) {
-        if self.waits_for_gate {
-            drop(GATE.lock());
-        }
-    }
-
-    fn query(&self, (): ()) {}
+/// Returns a state machine that a test can stall by locking `gate`.
+fn gated(gate: &Arc<Mutex<()>>) -> Hooked {
+    let gate = Arc::clone(gate);
+    Hooked::in_apply(move || drop(gate.lock()))
 }
 
 #[test]
 fn a_stalled_state_machine_fails_both_probes_until_it_continues() {
-    let _turn = GATE_OWNER.lock();
-    assert_stalls(single(), Gated { waits_for_gate: true }, &GATE);
+    let gate = Arc::new(Mutex::new(()));
+    assert_stalls(single(), gated(&gate), &gate);
 }
 
 /// Checks that both probes fail while a write waits for `gate`, and that the server then recovers.
-fn assert_stalls(config: Config, machine: Gated, gate: &Mutex<()>) {
+fn assert_stalls(config: Config, machine: Hooked, gate: &Mutex<()>) {
     let server = start(config.election_timeout(Duration::from_millis(30)), machine).unwrap();
     server.write(()).wait().unwrap();
 
@@ -106,7 +90,7 @@ fn assert_stalls(config: Config, machine: Gated, gate: &Mutex<()>) {
 fn a_stalled_disk_fails_both_probes_until_it_continues() {
     let disk = Arc::<Disk>::default();
     let config = Config::new().listen("127.0.0.1:0").fs(disk.directory());
-    assert_stalls(config, Gated { waits_for_gate: false }, &disk.syncs);
+    assert_stalls(config, Hooked::default(), &disk.syncs);
 }
 
 #[test]
@@ -140,18 +124,16 @@ fn the_metrics_have_conventional_names_and_keep_the_earlier_ones() {
 
 #[test]
 fn a_follower_that_lags_by_one_entry_for_long_is_not_ready() {
-    let _turn = GATE_OWNER.lock();
-    let network = raft_runtime::transport::InProcess::new();
-    let [leader, follower] = [1, 2].map(|id| {
-        let config = Config::new().in_memory().id(id).peers([(1, "n1"), (2, "n2")]);
-        let config = config.transport(network.clone()).no_automatic_comparison();
-        start(config, Gated { waits_for_gate: id == 2 }).unwrap()
+    let gate = Arc::new(Mutex::new(()));
+    let site = Site::new(2, Network::InProcess).with(Config::no_automatic_comparison);
+    let [leader, follower] = [(1, Hooked::default()), (2, gated(&gate))].map(|(id, machine)| {
+        start(site.config_without_directory(id).in_memory(), machine).unwrap()
     });
     let health = || follower.health().wait().unwrap();
     wait_until("n1 leads", || leader.admin().transfer_to(1).wait().is_ok());
     wait_until("n2 is ready", || health() == Health::Ready);
 
-    let gate = GATE.lock();
+    let gate = gate.lock();
     leader.write(()).wait().unwrap();
     wait_until("n2 is behind", || health() == Health::CatchingUp);
     drop(gate);

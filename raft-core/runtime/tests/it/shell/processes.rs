@@ -15,7 +15,7 @@ use raft_core::client::protocol::{Frame, Hello};
 use raft_runtime::{Handle, connect};
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 
-use crate::{Queue, enqueue};
+use super::{Queue, enqueue};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PREFACE: &[u8] = b"raft-kv1";

@@ -10,7 +10,8 @@ use raft_runtime::{
     transport::{Certificates, Tls, Transport},
 };
 
-use crate::{Queue, enqueue, sample, single, wait_until};
+use super::{Queue, enqueue, sample};
+use crate::harness::{single, wait_until};
 
 const DAY: Duration = Duration::from_hours(24);
 

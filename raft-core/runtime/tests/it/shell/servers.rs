@@ -22,7 +22,8 @@ use raft_runtime::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Command, Queue, enqueue, single, start_error};
+use super::{Command, Queue, enqueue, start_error};
+use crate::harness::single;
 
 #[test]
 fn a_server_needs_no_runtime_and_releases_its_port() {

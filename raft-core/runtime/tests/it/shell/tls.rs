@@ -10,7 +10,8 @@ use raft_runtime::{
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
 
-use crate::{Queue, enqueue, single, start_error};
+use super::{Queue, enqueue, start_error};
+use crate::harness::single;
 
 const YEAR: Duration = Duration::from_hours(365 * 24);
 

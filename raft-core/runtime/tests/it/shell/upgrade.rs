@@ -12,11 +12,11 @@ use raft_runtime::{Applying, ClientConfig, Encoding, Error, Handle, Machine, Nev
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 
-use crate::{
+use super::{
     Queue, enqueue,
     processes::{Server, executable, free_addresses},
-    wait_until,
 };
+use crate::harness::wait_until;
 
 /// The types of `examples/queue_v2.rs`, for a client.
 struct QueueV2;

@@ -7,7 +7,8 @@ use raft_runtime::{
     Config, Handle, Health, Maintenance, NodeId, start, store::MemoryFs, transport::InProcess,
 };
 
-use crate::{Queue, enqueue, start_error, wait_until};
+use super::{Queue, enqueue, start_error};
+use crate::harness::wait_until;
 
 fn config(network: &InProcess, id: u64) -> Config {
     let config = Config::new().id(id).listen(format!("n{id}")).transport(network.clone());

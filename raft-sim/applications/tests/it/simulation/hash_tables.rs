@@ -39,7 +39,7 @@ fn stock() -> Simulation<Stock> {
 
 #[test]
 fn hash_tables_in_every_type_pass() {
-    stock().check(0..3);
+    stock().check(PASSING_SEEDS);
 }
 
 #[test]
@@ -56,18 +56,7 @@ fn a_failure_with_hash_tables_has_the_same_report_and_file_every_time() {
 
 #[test]
 fn a_list_in_the_order_of_a_hash_map_is_explained() {
-    #[derive(Default, Serialize, Deserialize)]
-    struct Jobs {
-        known: HashSet<u64>,
-        queue: Vec<u64>,
-    }
-    machine!(Jobs, |jobs, _, job| {
-        jobs.known.insert(job);
-        jobs.queue = jobs.known.iter().copied().collect();
-        0
-    });
-
-    let text = panic_of(|| Simulation::new(Jobs::default).commands(0..9_u64).check(0..2));
+    let text = panic_of(|| unpredictable(Cause::ListOfSet).commands(0..9_u64).check(0..2));
     assert_has(&text, &["not deterministic", "at `queue`", "different order"]);
 }
 
@@ -89,15 +78,16 @@ fn an_omitted_field_is_named_next_to_a_hash_map() {
     assert_has(&panic_of(|| simulation.check(0..1)), &["turns `total: 1` into `total: 0`"]);
 }
 
-/// A set with a format of its own. If `IS_LISTED`, snapshots hold a list in the set's order, which
+/// A set with a format of its own. If `is_listed`, snapshots hold a list in the set's order, which
 /// a restore preserves.
 #[derive(Default)]
-struct Members<const IS_LISTED: bool> {
+struct Members {
+    is_listed: bool,
     set: HashSet<u8>,
     list: Vec<u8>,
 }
 
-impl<const IS_LISTED: bool> Machine for Members<IS_LISTED> {
+impl Machine for Members {
     type Command = u8;
     type Reply = ();
     type Query = ();
@@ -111,7 +101,7 @@ impl<const IS_LISTED: bool> Machine for Members<IS_LISTED> {
     fn query(&self, (): ()) {}
 }
 
-impl<const IS_LISTED: bool> Format for Members<IS_LISTED> {
+impl Format for Members {
     type Capture = std::iter::Once<Bytes>;
 
     fn write_command(member: &u8, out: &mut Vec<u8>) -> Result<(), FormatError> {
@@ -132,20 +122,23 @@ impl<const IS_LISTED: bool> Format for Members<IS_LISTED> {
     }
 
     fn capture(&self) -> Result<Self::Capture, FormatError> {
-        let bytes = if IS_LISTED { self.list.clone() } else { self.set.iter().copied().collect() };
+        let bytes =
+            if self.is_listed { self.list.clone() } else { self.set.iter().copied().collect() };
         Ok(std::iter::once(bytes.into()))
     }
 
     fn restore(&mut self, _: u32, state: Bytes) -> Result<(), FormatError> {
-        *self = Self { set: state.iter().copied().collect(), list: state.into() };
+        self.set = state.iter().copied().collect();
+        self.list = state.into();
         Ok(())
     }
 }
 
 #[test]
 fn an_own_format_may_write_a_hash_set_in_any_order_but_not_keep_that_order() {
-    Simulation::with_format(Members::<false>::default).commands(0..9_u8).check(0..2);
+    Simulation::with_format(Members::default).commands(0..9_u8).check(PASSING_SEEDS);
 
-    let listed = Simulation::with_format(Members::<true>::default).commands(0..9_u8);
+    let listed = Simulation::with_format(|| Members { is_listed: true, ..Members::default() })
+        .commands(0..9_u8);
     assert_has(&panic_of(|| listed.check(0..2)), &["not deterministic", "`HashSet`"]);
 }

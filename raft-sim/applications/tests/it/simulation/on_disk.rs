@@ -145,7 +145,7 @@ fn a_correct_state_machine_on_disk_passes() {
     let is_consistent = |tables: &Tables| tables.votes.values().sum::<u64>() == tables.total;
     votes::<1>(Flaw::None)
         .invariant(move |machine| is_consistent(&machine.open.tables))
-        .check(0..3);
+        .check(PASSING_SEEDS);
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn each_mistake_is_explained_and_its_replay_passes_after_the_fix() {
 #[test]
 fn an_upgrade_opens_the_database_of_the_old_code() {
     let open_old = |directory: &Path| Votes::<1>::open(directory, Flaw::None);
-    votes::<2>(Flaw::None).upgrade_from_disk(open_old).check(0..2);
+    votes::<2>(Flaw::None).upgrade_from_disk(open_old).check(PASSING_SEEDS);
 
     // The new code has its own file, so it works alone.
     let open_elsewhere = |directory: &Path| {

@@ -1,7 +1,6 @@
-//! One state machine in two forms, in memory and on disk.
+//! The account in two forms, in memory and on disk.
 
 use std::{
-    collections::BTreeSet,
     fs,
     io::{ErrorKind, Read},
     iter,
@@ -12,12 +11,14 @@ use std::{
     },
 };
 
-use raft_core::rsm::{HostFailure, Serde};
+use raft_core::rsm::Serde;
 use raft_runtime::{
     Applying, Config, DiskMachine, DiskResult, Format, GroupConfig, Handle, Machine, OnDisk,
     Replicated, Result, Runtime, Scope, SessionId,
 };
 use serde::{Deserialize, Serialize};
+
+use crate::machines::ledger::{Account, Command, Query};
 
 /// A form of the account. Only the form on disk uses `database`.
 pub(super) trait Form:
@@ -36,98 +37,6 @@ pub(super) trait Form:
 
     /// Returns the state machine that the methods of `Maintenance` take.
     fn for_maintenance(database: &Database) -> impl Format + Send + 'static;
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) enum Command {
-    Add(u64),
-    /// Counts the session as present until it ends.
-    Enter,
-    /// Resets the total after this many milliseconds.
-    ResetIn(u64),
-    Ignore(String),
-    /// Needs application version 2, and replies with the group's version instead of the total.
-    ReportVersion,
-    PanicInApply,
-    PanicInNeeds,
-}
-
-#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub(super) enum Query {
-    Total,
-    Present,
-    Fail,
-    Panic,
-    PanicInScope,
-}
-
-#[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct Account<const VERSION: u32 = 2> {
-    total: u64,
-    present: BTreeSet<SessionId>,
-    reset_at_ns: Option<u64>,
-}
-
-impl<const VERSION: u32> Machine for Account<VERSION> {
-    type Command = Command;
-    type Reply = u64;
-    type Query = Query;
-    type Answer = u64;
-
-    const VERSION: u32 = VERSION;
-
-    fn apply(&mut self, at: &Applying, command: Command) -> u64 {
-        match command {
-            Command::Add(amount) => self.total += amount,
-            Command::Enter => self.present.extend(at.session),
-            Command::ResetIn(ms) => self.reset_at_ns = Some(at.now_ns + ms * 1_000_000),
-            Command::Ignore(_) | Command::PanicInNeeds => {}
-            Command::ReportVersion => return at.version.into(),
-            Command::PanicInApply => panic!("this panic is part of the test"),
-        }
-        self.total
-    }
-
-    fn query(&self, query: Query) -> u64 {
-        match query {
-            Query::Total | Query::Fail | Query::PanicInScope => self.total,
-            Query::Present => self.present.len() as u64,
-            Query::Panic => panic!("this panic is part of the test"),
-        }
-    }
-
-    fn try_query(&self, query: Query) -> Result<u64, HostFailure> {
-        match query {
-            Query::Fail => Err(HostFailure("no such row".into())),
-            query => Ok(self.query(query)),
-        }
-    }
-
-    fn session_ended(&mut self, _: &Applying, session: SessionId) {
-        self.present.remove(&session);
-    }
-
-    fn replicated_deadline_ns(&self) -> Option<u64> {
-        self.reset_at_ns
-    }
-
-    fn replicated_tick(&mut self, _: &Applying) {
-        self.total = 0;
-        self.reset_at_ns = None;
-    }
-
-    fn needs(command: &Command) -> u32 {
-        match command {
-            Command::ReportVersion => 2,
-            Command::PanicInNeeds => panic!("this panic is part of the test"),
-            _ => 1,
-        }
-    }
-
-    fn scope(query: &Query) -> Scope {
-        assert!(*query != Query::PanicInScope, "this panic is part of the test");
-        Scope::Everything
-    }
 }
 
 impl<const VERSION: u32> Form for Account<VERSION> {

@@ -3,12 +3,16 @@
 use raft_runtime::{Error, Health, Never, NodeId, Role};
 
 use super::{
-    account::{Command, Form},
-    cluster::{ALL, Admission, Cluster, Kind, SNAPSHOT_INTERVAL, add, wait_until},
+    account::Form,
+    cluster::{ALL, Admission, Cluster, SNAPSHOT_INTERVAL, Variant},
 };
-use crate::cluster::SHORT_TIMEOUT;
+use crate::{
+    harness::{SHORT_TIMEOUT, wait_until},
+    machines::ledger::{Command, add},
+};
 
 matrix!(
+    Sockets:
     leadership_moves_to_a_chosen_voter_or_to_any_other,
     a_learner_gets_the_state_and_leads_only_after_its_promotion,
     a_joining_server_gets_the_state_and_becomes_a_voter,
@@ -18,8 +22,8 @@ matrix!(
     a_command_that_panics_is_skipped,
 );
 
-fn leadership_moves_to_a_chosen_voter_or_to_any_other<M: Form>(kind: Kind) {
-    let cluster = Cluster::<M>::ready(kind);
+fn leadership_moves_to_a_chosen_voter_or_to_any_other<M: Form>(variant: Variant) {
+    let cluster = Cluster::<M>::ready(variant);
     let client = cluster.client(1);
 
     for (total, id) in (1..).zip([2, 3, 1]) {
@@ -33,8 +37,8 @@ fn leadership_moves_to_a_chosen_voter_or_to_any_other<M: Form>(kind: Kind) {
     assert_eq!(cluster.leader(), successor.0);
 }
 
-fn a_learner_gets_the_state_and_leads_only_after_its_promotion<M: Form>(kind: Kind) {
-    let cluster = Cluster::<M>::with_spare(kind);
+fn a_learner_gets_the_state_and_leads_only_after_its_promotion<M: Form>(variant: Variant) {
+    let cluster = Cluster::<M>::with_spare(variant);
     let admin = cluster.server(1).admin();
     let total = cluster.count_up(3 * SNAPSHOT_INTERVAL);
     assert_eq!(cluster.members(), [1, 2]);
@@ -51,8 +55,8 @@ fn a_learner_gets_the_state_and_leads_only_after_its_promotion<M: Form>(kind: Ki
     assert_eq!(add(&cluster.server(3), 1), total + 1);
 }
 
-fn a_joining_server_gets_the_state_and_becomes_a_voter<M: Form>(kind: Kind) {
-    let mut cluster = Cluster::<M>::with_spare(kind);
+fn a_joining_server_gets_the_state_and_becomes_a_voter<M: Form>(variant: Variant) {
+    let mut cluster = Cluster::<M>::with_spare(variant);
     let total = cluster.count_up(3 * SNAPSHOT_INTERVAL);
 
     cluster.stop(&[3]);
@@ -64,8 +68,8 @@ fn a_joining_server_gets_the_state_and_becomes_a_voter<M: Form>(kind: Kind) {
     assert_eq!(add(&cluster.server(3), 1), total + 1);
 }
 
-fn the_leader_is_removed_while_another_change_is_in_progress<M: Form>(kind: Kind) {
-    let mut cluster = Cluster::<M>::ready(kind);
+fn the_leader_is_removed_while_another_change_is_in_progress<M: Form>(variant: Variant) {
+    let mut cluster = Cluster::<M>::ready(variant);
     let admin = cluster.server(3).admin();
     cluster.elect(1);
 
@@ -77,8 +81,8 @@ fn the_leader_is_removed_while_another_change_is_in_progress<M: Form>(kind: Kind
     assert_eq!(add(&cluster.server(3), 1), 1);
 }
 
-fn the_status_shows_every_server_and_an_upgrade_needs_them_all<M: Form>(kind: Kind) {
-    let mut cluster = Cluster::<M>::ready(kind);
+fn the_status_shows_every_server_and_an_upgrade_needs_them_all<M: Form>(variant: Variant) {
+    let mut cluster = Cluster::<M>::ready(variant);
     let admin = cluster.client(1).admin();
     admin.raise_version().wait().unwrap();
 
@@ -94,8 +98,8 @@ fn the_status_shows_every_server_and_an_upgrade_needs_them_all<M: Form>(kind: Ki
     });
 }
 
-fn a_new_command_is_accepted_once_the_version_is_raised<M: Form>(kind: Kind) {
-    let mut cluster = Cluster::<M>::upgraded(kind);
+fn a_new_command_is_accepted_once_the_version_is_raised<M: Form>(variant: Variant) {
+    let mut cluster = Cluster::<M>::upgraded(variant);
     let client = cluster.client(1);
     let error = client.write(Command::ReportVersion).wait().unwrap_err();
     assert!(matches!(error, Error::Rejected(Never::Version { needs: 2, version: 1 })), "{error}");
@@ -110,8 +114,8 @@ fn a_new_command_is_accepted_once_the_version_is_raised<M: Form>(kind: Kind) {
     assert_eq!(client.write(Command::ReportVersion).wait().unwrap(), 2);
 }
 
-fn a_command_that_panics_is_skipped<M: Form>(kind: Kind) {
-    let mut cluster = Cluster::<M>::stopped(kind);
+fn a_command_that_panics_is_skipped<M: Form>(variant: Variant) {
+    let mut cluster = Cluster::<M>::stopped(variant);
     cluster.initial_members = vec![1];
     cluster.start(&[1]);
     cluster.start_as(2, Admission::WaitUntilAdded).unwrap();
@@ -119,7 +123,7 @@ fn a_command_that_panics_is_skipped<M: Form>(kind: Kind) {
     let client = cluster.client(1);
     add(&client, 1);
 
-    let error = client.write(Command::PanicInApply).timeout(3 * SHORT_TIMEOUT).wait().unwrap_err();
+    let error = client.write(Command::Panic).timeout(3 * SHORT_TIMEOUT).wait().unwrap_err();
     assert!(error.is_unknown(), "{error}");
     cluster.await_health(1, Health::Failed);
 

@@ -5,12 +5,16 @@ use std::thread;
 use raft_runtime::{Error, Health, Never, ReadLevel, Result};
 
 use super::{
-    account::{Command, Form, Query},
-    cluster::{ALL, Cluster, Kind, NO_SNAPSHOTS, SNAPSHOT_INTERVAL, add},
+    account::Form,
+    cluster::{ALL, Cluster, NO_SNAPSHOTS, SNAPSHOT_INTERVAL, Variant},
 };
-use crate::cluster::SHORT_TIMEOUT;
+use crate::{
+    harness::SHORT_TIMEOUT,
+    machines::ledger::{Command, Query, add},
+};
 
 matrix!(
+    Sockets:
     each_write_is_applied_once_while_leaders_change_and_restart,
     reads_work_at_every_level_and_only_local_ones_without_a_quorum,
     the_state_and_a_client_survive_a_restart_of_all_servers,
@@ -20,9 +24,9 @@ matrix!(
     the_leader_is_notified_of_its_term_and_of_applied_commands,
 );
 
-fn each_write_is_applied_once_while_leaders_change_and_restart<M: Form>(kind: Kind) {
+fn each_write_is_applied_once_while_leaders_change_and_restart<M: Form>(variant: Variant) {
     const WRITES: u64 = 150;
-    let mut cluster = Cluster::<M>::stopped(kind);
+    let mut cluster = Cluster::<M>::stopped(variant);
     cluster.snapshot_interval = WRITES;
     cluster.start(&ALL);
     let handles = [cluster.server(1), cluster.client(2), cluster.client(3)];
@@ -45,8 +49,8 @@ fn each_write_is_applied_once_while_leaders_change_and_restart<M: Form>(kind: Ki
     cluster.await_total(3 * WRITES);
 }
 
-fn reads_work_at_every_level_and_only_local_ones_without_a_quorum<M: Form>(kind: Kind) {
-    let mut cluster = Cluster::<M>::ready(kind);
+fn reads_work_at_every_level_and_only_local_ones_without_a_quorum<M: Form>(variant: Variant) {
+    let mut cluster = Cluster::<M>::ready(variant);
     let server = cluster.server(1);
     let client = cluster.client(1);
 
@@ -69,8 +73,8 @@ fn reads_work_at_every_level_and_only_local_ones_without_a_quorum<M: Form>(kind:
     assert_eq!(client.health().timeout(SHORT_TIMEOUT).wait().unwrap(), Health::NoLeader);
 }
 
-fn the_state_and_a_client_survive_a_restart_of_all_servers<M: Form>(kind: Kind) {
-    let mut cluster = Cluster::<M>::ready(kind);
+fn the_state_and_a_client_survive_a_restart_of_all_servers<M: Form>(variant: Variant) {
+    let mut cluster = Cluster::<M>::ready(variant);
     let client = cluster.client(1);
     cluster.count_up(2 * SNAPSHOT_INTERVAL);
     assert_eq!(add(&client, 100), 2 * SNAPSHOT_INTERVAL + 100);
@@ -81,8 +85,8 @@ fn the_state_and_a_client_survive_a_restart_of_all_servers<M: Form>(kind: Kind) 
     assert_eq!(add(&client, 1), 2 * SNAPSHOT_INTERVAL + 101);
 }
 
-fn an_oversized_command_is_rejected_and_later_writes_succeed<M: Form>(kind: Kind) {
-    let cluster = Cluster::<M>::ready(kind);
+fn an_oversized_command_is_rejected_and_later_writes_succeed<M: Form>(variant: Variant) {
+    let cluster = Cluster::<M>::ready(variant);
     let command_of = |bytes| Command::Ignore("x".repeat(bytes));
     add(&cluster.server(1), 5);
 
@@ -101,8 +105,8 @@ fn assert_machine_failed(result: Result<u64>, cause: &str) {
     assert!(message.contains(cause), "{message}");
 }
 
-fn a_failed_query_or_callback_goes_to_its_caller<M: Form>(kind: Kind) {
-    let cluster = Cluster::<M>::ready(kind);
+fn a_failed_query_or_callback_goes_to_its_caller<M: Form>(variant: Variant) {
+    let cluster = Cluster::<M>::ready(variant);
     let leader = cluster.leader();
     let handles = [cluster.server(leader), cluster.server(leader % 3 + 1), cluster.client(1)];
 
@@ -117,8 +121,8 @@ fn a_failed_query_or_callback_goes_to_its_caller<M: Form>(kind: Kind) {
     cluster.await_total(3);
 }
 
-fn calls_fail_without_effect_after_a_shutdown<M: Form>(kind: Kind) {
-    let mut cluster = Cluster::<M>::ready(kind);
+fn calls_fail_without_effect_after_a_shutdown<M: Form>(variant: Variant) {
+    let mut cluster = Cluster::<M>::ready(variant);
     let server = cluster.server(1);
     let mut watch = server.watch(Query::Total);
     assert_eq!(watch.next().wait().unwrap(), 0);
@@ -130,8 +134,8 @@ fn calls_fail_without_effect_after_a_shutdown<M: Form>(kind: Kind) {
     assert_eq!(cluster.server(2).read(Query::Total).wait().unwrap(), 0);
 }
 
-fn the_leader_is_notified_of_its_term_and_of_applied_commands<M: Form>(kind: Kind) {
-    let mut cluster = Cluster::<M>::stopped(kind);
+fn the_leader_is_notified_of_its_term_and_of_applied_commands<M: Form>(variant: Variant) {
+    let mut cluster = Cluster::<M>::stopped(variant);
     cluster.snapshot_interval = NO_SNAPSHOTS;
     cluster.start(&ALL);
     cluster.await_total(0);

@@ -1,24 +1,25 @@
-//! Three servers on loopback sockets that replicate an account in any of the four variants.
-
-#![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "real servers need time")]
+//! Three servers that replicate an account in any of the four variants.
 
 use std::{
     collections::BTreeMap,
-    fs,
-    net::TcpListener,
+    ops::Deref,
     path::{Path, PathBuf},
-    thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use raft_runtime::{
-    Backup, ClientConfig, Config, GroupConfig, GroupMachine, Handle, Health, Maintenance, NodeId,
+    Backup, Call, Config, GroupConfig, GroupMachine, Handle, Health, Maintenance, NodeId,
     NodeStatus, ReadLevel, Result, Role, Runtime,
 };
-use tempfile::TempDir;
 
-use super::account::{Command, Database, Form, Query};
-use crate::cluster::{LONG_TIMEOUT, SHORT_TIMEOUT};
+use super::account::{Database, Form};
+use crate::{
+    harness::{
+        LONG_TIMEOUT, Network, SHORT_TIMEOUT, Server, Servers, Site, quick_elections, quick_links,
+        wait_until,
+    },
+    machines::ledger::{Command, Query},
+};
 
 /// The ids of the servers.
 pub(super) const ALL: [u64; 3] = [1, 2, 3];
@@ -28,7 +29,6 @@ pub(super) const SNAPSHOT_INTERVAL: u64 = 8;
 pub(super) const NO_SNAPSHOTS: u64 = 100_000;
 
 const GROUP: &str = "account";
-const LINK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The kind of group that replicates the account.
 #[derive(Clone, Copy, PartialEq)]
@@ -39,6 +39,13 @@ pub(super) enum Kind {
     Named,
 }
 
+/// The kind of group that a test uses, and the network of its servers.
+#[derive(Clone, Copy)]
+pub(super) struct Variant {
+    pub(super) kind: Kind,
+    pub(super) network: Network,
+}
+
 /// The way in which a server without data becomes a member of the group.
 #[derive(Clone, Copy)]
 pub(super) enum Admission {
@@ -47,22 +54,15 @@ pub(super) enum Admission {
     WaitUntilAdded,
 }
 
-/// The resources of a server that outlive a restart.
-struct Slot {
-    /// The socket stays bound while the server is down, so that no other test gets its port.
-    listener: TcpListener,
-    database: Database,
-}
-
-struct Server<M: Form> {
+struct Replica<M: Form> {
     handle: Handle<M>,
     /// The host, if the group is a named one.
     host: Option<Runtime>,
 }
 
-impl<M: Form> Server<M> {
-    fn shut_down(&self) -> Result<()> {
-        self.host.as_ref().map_or_else(|| self.handle.shutdown(), Runtime::shutdown).wait()
+impl<M: Form> Server for Replica<M> {
+    fn stop(&self) -> Call<()> {
+        self.host.as_ref().map_or_else(|| self.handle.shutdown(), Runtime::shutdown)
     }
 }
 
@@ -75,57 +75,53 @@ pub(super) struct Cluster<M: Form> {
     kind: Kind,
     /// The backup from which a named group is created.
     group_backup: Option<PathBuf>,
-    slots: BTreeMap<u64, Slot>,
-    running: BTreeMap<u64, Server<M>>,
-    directory: TempDir,
+    databases: BTreeMap<u64, Database>,
+    servers: Servers<Replica<M>>,
 }
 
 /// Starting and stopping.
 impl<M: Form> Cluster<M> {
     /// Creates a cluster whose servers are not running yet.
-    pub(super) fn stopped(kind: Kind) -> Self {
-        let directory = TempDir::new().unwrap();
-        let slot = |id| Slot {
-            listener: TcpListener::bind("127.0.0.1:0").unwrap(),
-            database: Database::new(directory.path().join(format!("database{id}"))),
-        };
+    pub(super) fn stopped(variant: Variant) -> Self {
+        let site = Site::new(3, variant.network).with(quick_elections).with(quick_links);
+        Self::on(site, variant.kind)
+    }
 
+    fn on(site: Site, kind: Kind) -> Self {
+        let database = |id| Database::new(site.path(&format!("database{id}")));
         Self {
             initial_members: ALL.into(),
             snapshot_interval: SNAPSHOT_INTERVAL,
             repairs: true,
             kind,
             group_backup: None,
-            slots: ALL.map(|id| (id, slot(id))).into(),
-            running: BTreeMap::new(),
-            directory,
+            databases: ALL.map(|id| (id, database(id))).into(),
+            servers: Servers::on(site),
         }
     }
 
     /// Starts three voters, and waits until they are ready.
-    pub(super) fn ready(kind: Kind) -> Self {
-        let mut cluster = Self::stopped(kind);
+    pub(super) fn ready(variant: Variant) -> Self {
+        let mut cluster = Self::stopped(variant);
         cluster.start(&ALL);
         cluster.await_total(0);
         cluster
     }
 
     /// Starts three voters in a group that their older version has created.
-    pub(super) fn upgraded(kind: Kind) -> Self {
-        let mut older = Cluster::<M::Older>::ready(kind);
+    pub(super) fn upgraded(variant: Variant) -> Self {
+        let mut older = Cluster::<M::Older>::ready(variant);
         older.stop(&ALL);
 
-        let mut cluster = Self::stopped(kind);
-        std::mem::swap(&mut cluster.slots, &mut older.slots);
-        std::mem::swap(&mut cluster.directory, &mut older.directory);
+        let mut cluster = Self::on(older.servers.into_site(), variant.kind);
         cluster.start(&ALL);
         cluster.await_total(0);
         cluster
     }
 
     /// Starts the voters 1 and 2, and a server 3 that waits until it is added.
-    pub(super) fn with_spare(kind: Kind) -> Self {
-        let mut cluster = Self::stopped(kind);
+    pub(super) fn with_spare(variant: Variant) -> Self {
+        let mut cluster = Self::stopped(variant);
         cluster.initial_members = vec![1, 2];
         cluster.start(&[1, 2]);
         cluster.start_as(3, Admission::WaitUntilAdded).unwrap();
@@ -141,11 +137,11 @@ impl<M: Form> Cluster<M> {
             Kind::Main => self.start_main(id, admission)?,
             Kind::Named => self.start_named(id, admission)?,
         };
-        self.running.insert(id, server);
+        self.servers.insert(id, server);
         Ok(())
     }
 
-    fn start_main(&self, id: u64, admission: Admission) -> Result<Server<M>> {
+    fn start_main(&self, id: u64, admission: Admission) -> Result<Replica<M>> {
         let peers = self.initial_members.iter().map(|id| (*id, self.address(*id)));
         let config = match admission {
             Admission::Bootstrap => self.config(id).peers(peers),
@@ -154,14 +150,14 @@ impl<M: Form> Cluster<M> {
         };
 
         let handle = M::start(config, self.database(id))?;
-        Ok(Server { handle, host: None })
+        Ok(Replica { handle, host: None })
     }
 
     fn start_host(&self, id: u64) -> Result<Runtime> {
-        Runtime::start(self.config(id).peers(ALL.map(|id| (id, self.address(id)))))
+        Runtime::start(self.config(id).peers(self.peers()))
     }
 
-    fn start_named(&self, id: u64, admission: Admission) -> Result<Server<M>> {
+    fn start_named(&self, id: u64, admission: Admission) -> Result<Replica<M>> {
         let host = self.start_host(id)?;
 
         let mut group = match admission {
@@ -174,19 +170,15 @@ impl<M: Form> Cluster<M> {
         }
 
         let handle = M::open(&host, group, self.database(id))?;
-        Ok(Server { handle, host: Some(host) })
+        Ok(Replica { handle, host: Some(host) })
     }
 
     fn config(&self, id: u64) -> Config {
-        let config = Config::new()
-            .id(id)
+        let config = self
+            .bare_config(id)
             .data(self.data(id))
-            .listener(self.slots[&id].listener.try_clone().unwrap())
-            .election_timeout(Duration::from_millis(200))
-            .link_timeout(LINK_TIMEOUT)
             // Larger frames would outlast the election timeout in a build without optimisation.
             .frame_bytes_max(1 << 20)
-            .call_timeout(LONG_TIMEOUT)
             .options(|options| {
                 options.snapshot_entries = self.snapshot_interval;
                 options.snapshot_keep_entries = 2;
@@ -200,15 +192,8 @@ impl<M: Form> Cluster<M> {
     }
 
     /// Stops servers, and returns an error that had already stopped one of them, if any.
-    ///
-    /// The servers stop concurrently, because each may wait for peers that are already down.
     pub(super) fn try_stop(&mut self, ids: &[u64]) -> Result<()> {
-        let servers = ids.iter().map(|id| self.running.remove(id).unwrap());
-        thread::scope(|scope| {
-            let stops: Vec<_> =
-                servers.map(|server| scope.spawn(move || server.shut_down())).collect();
-            stops.into_iter().try_for_each(|stop| stop.join().unwrap())
-        })
+        self.servers.try_stop(ids)
     }
 }
 
@@ -216,7 +201,7 @@ impl<M: Form> Cluster<M> {
 impl<M: Form> Cluster<M> {
     /// Returns the handle of the replica on the server `id`.
     pub(super) fn server(&self, id: u64) -> Handle<M> {
-        self.running[&id].handle.clone()
+        self.servers[id].handle.clone()
     }
 
     /// Returns a client that knows only the address of the server `id`.
@@ -225,20 +210,15 @@ impl<M: Form> Cluster<M> {
     }
 
     pub(super) fn client_with_timeout(&self, id: u64, timeout: Duration) -> Handle<M> {
-        let config = ClientConfig::new([self.address(id)]);
-        let config = config.link_timeout(LINK_TIMEOUT).call_timeout(timeout);
+        let config = self.client_config(id).call_timeout(timeout);
         match self.kind {
             Kind::Main => raft_runtime::connect_with(config).unwrap(),
             Kind::Named => Runtime::connect_with(config).unwrap().handle(GROUP).unwrap(),
         }
     }
 
-    fn address(&self, id: u64) -> String {
-        self.slots[&id].listener.local_addr().unwrap().to_string()
-    }
-
     fn first_running(&self) -> &Handle<M> {
-        &self.running.values().next().unwrap().handle
+        &self.servers.first().handle
     }
 
     /// Adds 1 to the total `count` times, and returns the last reply.
@@ -274,7 +254,7 @@ impl<M: Form> Cluster<M> {
     /// Returns the health that the probes of the server `id` report. For a named group, that is the
     /// health of the host.
     pub(super) fn probe(&self, id: u64) -> Option<Health> {
-        let server = &self.running[&id];
+        let server = &self.servers[id];
         server.host.as_ref().map_or_else(|| server.handle.health(), Runtime::health).wait().ok()
     }
 
@@ -290,16 +270,16 @@ impl<M: Form> Cluster<M> {
     /// server may report more than `total` meanwhile.
     #[track_caller]
     pub(super) fn await_total(&self, total: u64) {
-        for (id, server) in &self.running {
+        for id in self.servers.ids() {
             wait_until(&format!("n{id} had the total {total}"), || {
-                let read = server.handle.read(Query::Total).level(ReadLevel::Local);
+                let read = self.server(id).read(Query::Total).level(ReadLevel::Local);
                 let found = read.timeout(SHORT_TIMEOUT).wait().ok();
                 assert!(found <= Some(total), "n{id} has the total {found:?} instead of {total}");
                 found == Some(total)
             });
 
-            self.await_health(*id, Health::Ready);
-            wait_until(&format!("n{id} was ready"), || self.probe(*id) == Some(Health::Ready));
+            self.await_health(id, Health::Ready);
+            wait_until(&format!("n{id} was ready"), || self.probe(id) == Some(Health::Ready));
         }
     }
 
@@ -315,38 +295,15 @@ impl<M: Form> Cluster<M> {
 
 /// Files, and the procedures of the manual that differ between the two kinds of group.
 impl<M: Form> Cluster<M> {
-    /// Returns a path outside of all data directories.
-    pub(super) fn path(&self, name: &str) -> PathBuf {
-        self.directory.path().join(name)
-    }
-
-    pub(super) fn data(&self, id: u64) -> PathBuf {
-        self.path(&format!("n{id}"))
-    }
-
     pub(super) fn database(&self, id: u64) -> &Database {
-        &self.slots[&id].database
-    }
-
-    /// Returns the names and contents of the files in a data directory that is not being written.
-    pub(super) fn files(&self, id: u64) -> BTreeMap<String, Vec<u8>> {
-        let files = self.data(id).read_dir().unwrap().map(Result::unwrap);
-        files
-            .map(|file| (file.file_name().into_string().unwrap(), fs::read(file.path()).unwrap()))
-            .collect()
-    }
-
-    /// Returns whether a repair has set the files of the server `id` aside.
-    pub(super) fn was_rebuilt(&self, id: u64) -> bool {
-        let mut files = self.data(id).read_dir().unwrap().flatten();
-        files.any(|file| file.file_name().to_string_lossy().starts_with("damaged."))
+        &self.databases[&id]
     }
 
     /// Returns the settings that select the group in a data directory.
     pub(super) fn maintenance(&self) -> Maintenance {
         match self.kind {
-            Kind::Main => Maintenance::new(),
-            Kind::Named => Maintenance::new().group(GROUP),
+            Kind::Main => self.servers.maintenance(),
+            Kind::Named => self.servers.maintenance().group(GROUP),
         }
     }
 
@@ -380,36 +337,22 @@ impl<M: Form> Cluster<M> {
 
         match self.kind {
             Kind::Main => {
-                Maintenance::new().recover(&survivors, machine()).unwrap();
+                self.servers.maintenance().recover(&survivors, machine()).unwrap();
             }
             Kind::Named => {
                 let machines = |_: &str, _| Ok(GroupMachine::new(machine()));
-                let recovery = Maintenance::new().recover_groups(&survivors, machines).unwrap();
+                let recovery =
+                    self.servers.maintenance().recover_groups(&survivors, machines).unwrap();
                 assert_eq!(recovery.groups.len(), 1);
             }
         }
     }
 }
 
-impl<M: Form> Drop for Cluster<M> {
-    fn drop(&mut self) {
-        let ids: Vec<u64> = self.running.keys().copied().collect();
-        let _may_have_failed = self.try_stop(&ids);
-    }
-}
+impl<M: Form> Deref for Cluster<M> {
+    type Target = Site;
 
-/// Adds `amount`, and returns the new total.
-#[track_caller]
-pub(super) fn add(handle: &Handle<impl Form>, amount: u64) -> u64 {
-    handle.write(Command::Add(amount)).wait().unwrap()
-}
-
-/// Polls `condition` until it holds. `event` completes the sentence "timed out before ...".
-#[track_caller]
-pub(super) fn wait_until(event: &str, mut condition: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !condition() {
-        assert!(began.elapsed() < LONG_TIMEOUT, "timed out before {event}");
-        thread::sleep(Duration::from_millis(10));
+    fn deref(&self) -> &Site {
+        &self.servers
     }
 }

@@ -5,12 +5,16 @@ use std::fs;
 use raft_runtime::{Maintenance, NodeId, store::DEFAULT_GAP};
 
 use super::{
-    account::{Command, Form, Query},
-    cluster::{ALL, Cluster, Kind, NO_SNAPSHOTS, SNAPSHOT_INTERVAL, add, wait_until},
+    account::Form,
+    cluster::{ALL, Cluster, NO_SNAPSHOTS, SNAPSHOT_INTERVAL, Variant},
 };
-use crate::cluster::SHORT_TIMEOUT;
+use crate::{
+    harness::{SHORT_TIMEOUT, contents, wait_until},
+    machines::ledger::{Command, Query, add},
+};
 
 matrix!(
+    InProcess:
     a_backup_of_a_running_group_has_all_completed_writes,
     a_restored_group_continues_after_a_gap_and_survives_a_restart,
     a_corrupt_or_truncated_backup_fails_its_verification,
@@ -25,8 +29,8 @@ matrix!(
 const WRITES: [u64; 2] = [1, 3 * SNAPSHOT_INTERVAL];
 
 /// Returns a stopped cluster with the total `writes`, whose last write is in no snapshot.
-fn stopped_after<M: Form>(kind: Kind, writes: u64) -> Cluster<M> {
-    let mut cluster = Cluster::stopped(kind);
+fn stopped_after<M: Form>(variant: Variant, writes: u64) -> Cluster<M> {
+    let mut cluster = Cluster::stopped(variant);
     if writes > 1 {
         cluster.start(&ALL);
         cluster.count_up(writes - 1);
@@ -43,14 +47,14 @@ fn stopped_after<M: Form>(kind: Kind, writes: u64) -> Cluster<M> {
 }
 
 /// Restores the file "backup" of `source` as a new cluster, and returns the total of that cluster.
-fn restored_total<M: Form>(kind: Kind, source: &Cluster<M>) -> u64 {
-    let mut restored = Cluster::<M>::stopped(kind);
+fn restored_total<M: Form>(variant: Variant, source: &Cluster<M>) -> u64 {
+    let mut restored = Cluster::<M>::stopped(variant);
     restored.start_from(&source.path("backup"));
     restored.server(1).read(Query::Total).wait().unwrap()
 }
 
-fn a_backup_of_a_running_group_has_all_completed_writes<M: Form>(kind: Kind) {
-    let cluster = Cluster::<M>::ready(kind);
+fn a_backup_of_a_running_group_has_all_completed_writes<M: Form>(variant: Variant) {
+    let cluster = Cluster::<M>::ready(variant);
     let client = cluster.client(1);
 
     for total in 1..=2 {
@@ -59,17 +63,17 @@ fn a_backup_of_a_running_group_has_all_completed_writes<M: Form>(kind: Kind) {
         fs::write(cluster.path("backup"), bytes).unwrap();
 
         assert_eq!(Maintenance::new().verify(cluster.path("backup")).unwrap(), backup);
-        assert_eq!(restored_total(kind, &cluster), total);
+        assert_eq!(restored_total(variant, &cluster), total);
     }
 }
 
-fn a_restored_group_continues_after_a_gap_and_survives_a_restart<M: Form>(kind: Kind) {
-    let source = Cluster::<M>::ready(kind);
+fn a_restored_group_continues_after_a_gap_and_survives_a_restart<M: Form>(variant: Variant) {
+    let source = Cluster::<M>::ready(variant);
     let total = source.count_up(SNAPSHOT_INTERVAL + 3);
     let backup = source.server(1).admin().backup(source.path("backup")).wait().unwrap();
     add(&source.server(1), 100);
 
-    let mut restored = Cluster::<M>::stopped(kind);
+    let mut restored = Cluster::<M>::stopped(variant);
     restored.snapshot_interval = NO_SNAPSHOTS;
     restored.start_from(&source.path("backup"));
     assert_eq!(restored.count_up(1), total + 1);
@@ -84,8 +88,8 @@ fn a_restored_group_continues_after_a_gap_and_survives_a_restart<M: Form>(kind: 
     assert!(next.index.0 > backup.index.0 + DEFAULT_GAP, "{next} follows {backup}");
 }
 
-fn a_corrupt_or_truncated_backup_fails_its_verification<M: Form>(kind: Kind) {
-    let cluster = Cluster::<M>::ready(kind);
+fn a_corrupt_or_truncated_backup_fails_its_verification<M: Form>(variant: Variant) {
+    let cluster = Cluster::<M>::ready(variant);
     let file = cluster.path("backup");
     cluster.count_up(3);
     let backup = cluster.server(1).admin().backup(&file).wait().unwrap();
@@ -103,22 +107,22 @@ fn a_corrupt_or_truncated_backup_fails_its_verification<M: Form>(kind: Kind) {
     }
 }
 
-fn a_backup_of_a_stopped_server_has_its_whole_log_and_changes_nothing<M: Form>(kind: Kind) {
+fn a_backup_of_a_stopped_server_has_its_whole_log_and_changes_nothing<M: Form>(variant: Variant) {
     for writes in WRITES {
-        let mut cluster = stopped_after::<M>(kind, writes);
+        let mut cluster = stopped_after::<M>(variant, writes);
         let file = cluster.path("backup");
-        let files = cluster.files(3);
+        let files = contents(&cluster.data(3));
         let database = cluster.database(3).bytes();
 
         for _ in 0..2 {
             let backup = cluster.back_up_directory(3, &file).unwrap();
             assert_eq!(Maintenance::new().verify(&file).unwrap(), backup);
-            assert_eq!(restored_total(kind, &cluster), writes);
+            assert_eq!(restored_total(variant, &cluster), writes);
 
             let plan = cluster.maintenance().plan_recovery(&[cluster.data(3)]).unwrap();
             assert_eq!(backup.index, plan.kept.index);
         }
-        assert!(cluster.files(3) == files, "the backup has changed the data directory");
+        assert!(contents(&cluster.data(3)) == files, "the backup has changed the data directory");
         assert!(database.is_none() || cluster.database(3).bytes() == database);
 
         cluster.start(&ALL);
@@ -128,9 +132,9 @@ fn a_backup_of_a_stopped_server_has_its_whole_log_and_changes_nothing<M: Form>(k
     }
 }
 
-fn a_backup_does_not_make_the_server_keep_an_uncommitted_write<M: Form>(kind: Kind) {
+fn a_backup_does_not_make_the_server_keep_an_uncommitted_write<M: Form>(variant: Variant) {
     const UNCOMMITTED: u64 = 1_000;
-    let mut cluster = Cluster::<M>::ready(kind);
+    let mut cluster = Cluster::<M>::ready(variant);
     let mut total = cluster.count_up(2 * SNAPSHOT_INTERVAL);
 
     // The attempt is repeated because the leader may step down before it appends the write.
@@ -147,7 +151,7 @@ fn a_backup_does_not_make_the_server_keep_an_uncommitted_write<M: Form>(kind: Ki
         cluster.stop(&[1]);
 
         cluster.back_up_directory(1, &cluster.path("backup")).unwrap();
-        let total_in_backup = restored_total(kind, &cluster);
+        let total_in_backup = restored_total(variant, &cluster);
 
         cluster.start(&[2, 3]);
         assert_eq!(cluster.count_up(1), total + 1);
@@ -157,8 +161,8 @@ fn a_backup_does_not_make_the_server_keep_an_uncommitted_write<M: Form>(kind: Ki
     });
 }
 
-fn the_directory_of_a_running_server_is_not_backed_up<M: Form>(kind: Kind) {
-    let cluster = Cluster::<M>::ready(kind);
+fn the_directory_of_a_running_server_is_not_backed_up<M: Form>(variant: Variant) {
+    let cluster = Cluster::<M>::ready(variant);
     let file = cluster.path("backup");
 
     let error = cluster.back_up_directory(1, &file).unwrap_err();
@@ -167,9 +171,9 @@ fn the_directory_of_a_running_server_is_not_backed_up<M: Form>(kind: Kind) {
     assert_eq!(cluster.count_up(1), 1);
 }
 
-fn the_survivor_of_a_lost_majority_keeps_its_whole_log<M: Form>(kind: Kind) {
+fn the_survivor_of_a_lost_majority_keeps_its_whole_log<M: Form>(variant: Variant) {
     for writes in WRITES {
-        let mut cluster = stopped_after::<M>(kind, writes);
+        let mut cluster = stopped_after::<M>(variant, writes);
 
         // An operator who does not know whether a recovery has completed repeats it.
         for _ in 0..2 {
@@ -192,9 +196,9 @@ fn the_survivor_of_a_lost_majority_keeps_its_whole_log<M: Form>(kind: Kind) {
     }
 }
 
-fn a_recovered_directory_needs_no_other_server<M: Form>(kind: Kind) {
+fn a_recovered_directory_needs_no_other_server<M: Form>(variant: Variant) {
     let writes = WRITES[1];
-    let mut cluster = stopped_after::<M>(kind, writes);
+    let mut cluster = stopped_after::<M>(variant, writes);
     (0..2).for_each(|_| cluster.recover_directory(3));
 
     for total in [writes + 1, writes + 2] {

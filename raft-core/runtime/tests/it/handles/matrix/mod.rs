@@ -1,36 +1,43 @@
 //! Behaviours that must be equal in all four variants of a group: the main group of a server or a
 //! named group of a `Runtime`, with its state in memory or on disk.
 
-/// Defines four tests for each listed function, one for each variant.
+/// Defines four tests for each listed function, one for each variant, on the given `Network`.
 ///
 /// The function's type parameter is the [`Form`](account::Form) of the state, and its argument is the
-/// [`Kind`](cluster::Kind) of the group.
+/// rest of the [`Variant`](cluster::Variant).
 macro_rules! matrix {
-    ($($test:ident),* $(,)?) => {$(
+    ($network:ident: $($test:ident),* $(,)?) => {$(
         mod $test {
-            use crate::matrix::{
-                account::{Account, AccountOnDisk},
-                cluster::Kind,
+            use crate::{
+                handles::matrix::{
+                    account::AccountOnDisk,
+                    cluster::{Kind, Variant},
+                },
+                harness::Network,
+                machines::ledger::Account,
             };
+
+            const MAIN: Variant = Variant { kind: Kind::Main, network: Network::$network };
+            const NAMED: Variant = Variant { kind: Kind::Named, network: Network::$network };
 
             #[test]
             fn main_in_memory() {
-                super::$test::<Account>(Kind::Main);
+                super::$test::<Account>(MAIN);
             }
 
             #[test]
             fn main_on_disk() {
-                super::$test::<AccountOnDisk>(Kind::Main);
+                super::$test::<AccountOnDisk>(MAIN);
             }
 
             #[test]
             fn named_in_memory() {
-                super::$test::<Account>(Kind::Named);
+                super::$test::<Account>(NAMED);
             }
 
             #[test]
             fn named_on_disk() {
-                super::$test::<AccountOnDisk>(Kind::Named);
+                super::$test::<AccountOnDisk>(NAMED);
             }
         }
     )*};

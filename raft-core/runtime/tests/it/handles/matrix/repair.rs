@@ -5,12 +5,16 @@ use std::fs;
 use raft_runtime::{Error, Health};
 
 use super::{
-    account::{Form, Query},
-    cluster::{ALL, Admission, Cluster, Kind, NO_SNAPSHOTS, SNAPSHOT_INTERVAL, add, wait_until},
+    account::Form,
+    cluster::{ALL, Admission, Cluster, NO_SNAPSHOTS, SNAPSHOT_INTERVAL, Variant},
 };
-use crate::cluster::SHORT_TIMEOUT;
+use crate::{
+    harness::{SHORT_TIMEOUT, contents, wait_until},
+    machines::ledger::{Query, add},
+};
 
 matrix!(
+    InProcess:
     a_corrupt_voter_gets_its_data_and_its_vote_back,
     a_corrupt_voter_is_repaired_before_the_first_snapshot,
     a_corrupt_learner_gets_its_data_back_and_stays_a_learner,
@@ -40,8 +44,8 @@ fn assert_votes(cluster: &mut Cluster<impl Form>, id: u64, total: u64) {
     assert_eq!(add(&cluster.server(id), 1), total + 1);
 }
 
-fn a_corrupt_voter_gets_its_data_and_its_vote_back<M: Form>(kind: Kind) {
-    let mut cluster = Cluster::<M>::ready(kind);
+fn a_corrupt_voter_gets_its_data_and_its_vote_back<M: Form>(variant: Variant) {
+    let mut cluster = Cluster::<M>::ready(variant);
     let total = cluster.count_up(3 * SNAPSHOT_INTERVAL);
     cluster.await_total(total);
 
@@ -55,8 +59,8 @@ fn a_corrupt_voter_gets_its_data_and_its_vote_back<M: Form>(kind: Kind) {
     assert_votes(&mut cluster, 3, total);
 }
 
-fn a_corrupt_voter_is_repaired_before_the_first_snapshot<M: Form>(kind: Kind) {
-    let mut cluster = Cluster::<M>::stopped(kind);
+fn a_corrupt_voter_is_repaired_before_the_first_snapshot<M: Form>(variant: Variant) {
+    let mut cluster = Cluster::<M>::stopped(variant);
     cluster.snapshot_interval = NO_SNAPSHOTS;
     cluster.start(&ALL);
     cluster.count_up(3);
@@ -68,8 +72,8 @@ fn a_corrupt_voter_is_repaired_before_the_first_snapshot<M: Form>(kind: Kind) {
     assert_votes(&mut cluster, 3, 3);
 }
 
-fn a_corrupt_learner_gets_its_data_back_and_stays_a_learner<M: Form>(kind: Kind) {
-    let mut cluster = Cluster::<M>::with_spare(kind);
+fn a_corrupt_learner_gets_its_data_back_and_stays_a_learner<M: Form>(variant: Variant) {
+    let mut cluster = Cluster::<M>::with_spare(variant);
     let admin = cluster.server(1).admin();
     cluster.count_up(1);
     admin.add_learner(3).wait().unwrap();
@@ -87,8 +91,8 @@ fn a_corrupt_learner_gets_its_data_back_and_stays_a_learner<M: Form>(kind: Kind)
     cluster.await_total(total + 1);
 }
 
-fn a_running_leader_is_repaired_and_its_handle_continues<M: Form>(kind: Kind) {
-    let mut cluster = Cluster::<M>::ready(kind);
+fn a_running_leader_is_repaired_and_its_handle_continues<M: Form>(variant: Variant) {
+    let mut cluster = Cluster::<M>::ready(variant);
     let handle = cluster.server(3);
     cluster.elect(3);
     let total = cluster.count_up(3 * SNAPSHOT_INTERVAL);
@@ -104,36 +108,36 @@ fn a_running_leader_is_repaired_and_its_handle_continues<M: Form>(kind: Kind) {
 }
 
 fn a_corrupt_server_is_damaged_and_keeps_its_files_until_the_others_have_a_quorum<M: Form>(
-    kind: Kind,
+    variant: Variant,
 ) {
-    let mut cluster = Cluster::<M>::ready(kind);
+    let mut cluster = Cluster::<M>::ready(variant);
     let total = cluster.count_up(3 * SNAPSHOT_INTERVAL);
     cluster.await_total(total);
     cluster.stop(&[2]);
     stop_and_corrupt(&mut cluster, 3);
-    let files = cluster.files(3);
+    let files = contents(&cluster.data(3));
 
     cluster.start(&[3]);
     assert_eq!(cluster.probe(3), Some(Health::Damaged));
     cluster.await_health(1, Health::NoLeader);
     let read = cluster.server(3).read(Query::Total).timeout(SHORT_TIMEOUT).wait();
     assert!(matches!(read, Err(Error::TimedOut(_))), "{read:?}");
-    assert!(cluster.files(3) == files, "the corrupt server has changed its files");
+    assert!(contents(&cluster.data(3)) == files, "the corrupt server has changed its files");
 
     cluster.start(&[2]);
     await_repair(&cluster, 3, total);
     assert_votes(&mut cluster, 3, total);
 }
 
-fn without_repair_a_corrupt_server_does_not_start<M: Form>(kind: Kind) {
-    let mut cluster = Cluster::<M>::ready(kind);
+fn without_repair_a_corrupt_server_does_not_start<M: Form>(variant: Variant) {
+    let mut cluster = Cluster::<M>::ready(variant);
     cluster.count_up(1);
     cluster.stop(&[3]);
     fs::remove_file(cluster.data(3).join("MANIFEST")).unwrap();
-    let files = cluster.files(3);
+    let files = contents(&cluster.data(3));
 
     cluster.repairs = false;
     let error = cluster.start_as(3, Admission::Bootstrap).unwrap_err();
     assert!(error.to_string().contains("n3/MANIFEST is damaged"), "{error}");
-    assert!(cluster.files(3) == files, "the rejected start has changed the files");
+    assert!(contents(&cluster.data(3)) == files, "the rejected start has changed the files");
 }

@@ -5,12 +5,16 @@ use std::{thread, time::Duration};
 use raft_runtime::{Error, Limits, SessionEnd};
 
 use super::{
-    account::{Command, Form, Query},
-    cluster::{ALL, Cluster, Kind, add, wait_until},
+    account::Form,
+    cluster::{ALL, Cluster, Variant},
 };
-use crate::cluster::{LONG_TIMEOUT, SHORT_TIMEOUT};
+use crate::{
+    harness::{LONG_TIMEOUT, SHORT_TIMEOUT, wait_until},
+    machines::ledger::{Command, Query, add},
+};
 
 matrix!(
+    Sockets:
     a_session_and_a_watch_survive_the_loss_of_the_leader,
     a_watch_outlasts_an_outage_that_ends_a_session,
     closing_a_session_or_its_handle_releases_what_it_owned,
@@ -20,8 +24,8 @@ matrix!(
     a_close_or_a_shutdown_that_times_out_has_an_unknown_outcome,
 );
 
-fn a_session_and_a_watch_survive_the_loss_of_the_leader<M: Form>(kind: Kind) {
-    let mut cluster = Cluster::<M>::ready(kind);
+fn a_session_and_a_watch_survive_the_loss_of_the_leader<M: Form>(variant: Variant) {
+    let mut cluster = Cluster::<M>::ready(variant);
     let leader = cluster.leader();
     let client = cluster.client(leader);
     let session = client.session(LONG_TIMEOUT).wait().unwrap();
@@ -39,8 +43,8 @@ fn a_session_and_a_watch_survive_the_loss_of_the_leader<M: Form>(kind: Kind) {
     assert_eq!(present.next().wait().unwrap(), 0);
 }
 
-fn a_watch_outlasts_an_outage_that_ends_a_session<M: Form>(kind: Kind) {
-    let mut cluster = Cluster::<M>::ready(kind);
+fn a_watch_outlasts_an_outage_that_ends_a_session<M: Form>(variant: Variant) {
+    let mut cluster = Cluster::<M>::ready(variant);
     let client = cluster.client(1);
     let mut total = client.watch(Query::Total);
     assert_eq!(total.next().wait().unwrap(), 0);
@@ -56,8 +60,8 @@ fn a_watch_outlasts_an_outage_that_ends_a_session<M: Form>(kind: Kind) {
     assert_eq!(total.next().wait().unwrap(), 2);
 }
 
-fn closing_a_session_or_its_handle_releases_what_it_owned<M: Form>(kind: Kind) {
-    let cluster = Cluster::<M>::ready(kind);
+fn closing_a_session_or_its_handle_releases_what_it_owned<M: Form>(variant: Variant) {
+    let cluster = Cluster::<M>::ready(variant);
     let client = cluster.client(1);
     let present = || cluster.server(1).read(Query::Present).wait().unwrap();
 
@@ -75,8 +79,8 @@ fn closing_a_session_or_its_handle_releases_what_it_owned<M: Form>(kind: Kind) {
     wait_until("the second session had ended", || present() == 0);
 }
 
-fn a_full_session_table_is_reported<M: Form>(kind: Kind) {
-    let cluster = Cluster::<M>::ready(kind);
+fn a_full_session_table_is_reported<M: Form>(variant: Variant) {
+    let cluster = Cluster::<M>::ready(variant);
     let server = cluster.server(1);
     let mut limits = Limits::default();
     limits.sessions_max = 1;
@@ -94,8 +98,8 @@ fn a_full_session_table_is_reported<M: Form>(kind: Kind) {
     assert_eq!(add(&server, 1), 1);
 }
 
-fn a_timer_fires_in_an_idle_cluster<M: Form>(kind: Kind) {
-    let cluster = Cluster::<M>::ready(kind);
+fn a_timer_fires_in_an_idle_cluster<M: Form>(variant: Variant) {
+    let cluster = Cluster::<M>::ready(variant);
     let client = cluster.client(1);
     add(&client, 5);
     let mut total = client.watch(Query::Total);
@@ -105,8 +109,8 @@ fn a_timer_fires_in_an_idle_cluster<M: Form>(kind: Kind) {
     assert_eq!(total.next().wait().unwrap(), 0);
 }
 
-fn a_conditional_read_sees_a_state_that_has_returned<M: Form>(kind: Kind) {
-    let cluster = Cluster::<M>::ready(kind);
+fn a_conditional_read_sees_a_state_that_has_returned<M: Form>(variant: Variant) {
+    let cluster = Cluster::<M>::ready(variant);
     let client = cluster.client(1);
     let someone_is_present = || client.read_when(Query::Present, |count| *count > 0);
 
@@ -127,8 +131,8 @@ fn a_conditional_read_sees_a_state_that_has_returned<M: Form>(kind: Kind) {
     }
 }
 
-fn a_close_or_a_shutdown_that_times_out_has_an_unknown_outcome<M: Form>(kind: Kind) {
-    let mut cluster = Cluster::<M>::ready(kind);
+fn a_close_or_a_shutdown_that_times_out_has_an_unknown_outcome<M: Form>(variant: Variant) {
+    let mut cluster = Cluster::<M>::ready(variant);
     let client = cluster.client_with_timeout(1, SHORT_TIMEOUT);
     let first = client.session(LONG_TIMEOUT).timeout(LONG_TIMEOUT).wait().unwrap();
     let second = client.session(LONG_TIMEOUT).timeout(LONG_TIMEOUT).wait().unwrap();

@@ -4,10 +4,10 @@ use raft_runtime::{Applying, Config, Encoding, Machine, Maintenance};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Command, First, Jumping, Reordered, Site, Usual, amount, assert_error, reordered_amount,
+    Command, First, Jumping, Reordered, Usual, amount, assert_error, new_site, reordered_amount,
     take_snapshot,
 };
-use crate::cluster::LONG_TIMEOUT;
+use crate::harness::LONG_TIMEOUT;
 
 release!(Replaced { balance, bonus }, Command, amount;);
 release!(ReplacedInPostcard { balance, bonus }, Command, amount;
@@ -21,7 +21,7 @@ release!(Second { limit, balance }, Reordered, reordered_amount;
 
 #[test]
 fn a_new_cluster_uses_cbor() {
-    let site = Site::new(1);
+    let site = new_site(1);
     let server = site.start::<Usual>(1).unwrap();
     server.write(Command::Deposit(5)).wait().unwrap();
     take_snapshot(&server);
@@ -36,15 +36,15 @@ fn a_new_cluster_uses_cbor() {
 
 #[test]
 fn an_existing_or_restored_cluster_keeps_postcard() {
-    let site = Site::new(1);
-    let backup = site.directory.path().join("backup");
+    let site = new_site(1);
+    let backup = site.path("backup");
     let server = site.start::<First>(1).unwrap();
     server.write(Command::Deposit(5)).wait().unwrap();
     server.admin().backup(&backup).wait().unwrap();
     server.shutdown().wait().unwrap();
 
-    let restored = Site::new(1);
-    Maintenance::new().restore(&backup, restored.directory.path().join("n1")).unwrap();
+    let restored = new_site(1);
+    Maintenance::new().restore(&backup, restored.data(1)).unwrap();
     for site in [site, restored] {
         let server = site.start::<Usual>(1).unwrap();
         take_snapshot(&server);
@@ -58,7 +58,7 @@ fn an_existing_or_restored_cluster_keeps_postcard() {
 
 #[test]
 fn members_whose_versions_differ_as_cbor_allows_elect_a_leader_after_a_restart() {
-    let site = Site::new(2);
+    let site = new_site(2);
     let servers = [1, 2].map(|id| site.start::<Usual>(id).unwrap());
     servers[0].write(Command::Deposit(5)).wait().unwrap();
     servers.iter().for_each(|server| server.shutdown().wait().unwrap());
@@ -71,7 +71,7 @@ fn members_whose_versions_differ_as_cbor_allows_elect_a_leader_after_a_restart()
 
 #[test]
 fn a_server_with_other_types_under_the_same_version_does_not_start() {
-    let site = Site::new(1);
+    let site = new_site(1);
     let server = site.start::<Usual>(1).unwrap();
     server.write(Command::Deposit(5)).wait().unwrap();
     server.shutdown().wait().unwrap();
@@ -93,7 +93,7 @@ fn a_server_with_other_types_under_the_same_version_does_not_start() {
 
 #[test]
 fn the_difference_is_named_although_the_snapshot_does_not_load() {
-    let site = Site::new(1);
+    let site = new_site(1);
     let server = site.start::<Usual>(1).unwrap();
     take_snapshot(&server);
     server.shutdown().wait().unwrap();
@@ -103,7 +103,7 @@ fn the_difference_is_named_although_the_snapshot_does_not_load() {
 
 #[test]
 fn a_new_version_does_not_give_the_postcard_of_a_field_to_another_one() {
-    let site = Site::new(1);
+    let site = new_site(1);
     let server = site.start::<First>(1).unwrap();
     take_snapshot(&server);
     server.shutdown().wait().unwrap();
@@ -116,13 +116,13 @@ fn a_new_version_does_not_give_the_postcard_of_a_field_to_another_one() {
 
 #[test]
 fn the_cluster_remembers_the_types_of_a_version_that_no_member_runs() {
-    let site = Site::new(1);
+    let site = new_site(1);
     let server = site.start::<Usual>(1).unwrap();
     server.write(Command::Deposit(5)).wait().unwrap();
     server.shutdown().wait().unwrap();
     let _upgraded = site.start::<Second>(1).unwrap();
 
     let config = Config::new().id(2).in_memory().listen("n2").join(["n1"]);
-    let joiner = raft_runtime::start(config.transport(site.network.clone()), Replaced::default());
+    let joiner = raft_runtime::start(config.transport(site.transport()), Replaced::default());
     assert_error(joiner.unwrap().stopped().timeout(LONG_TIMEOUT).wait(), "`bonus` is new");
 }

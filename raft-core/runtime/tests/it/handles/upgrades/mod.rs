@@ -1,38 +1,16 @@
 //! Releases whose types differ, in one data directory and in one cluster.
 
-use std::time::Duration;
-
-use raft_runtime::{
-    Applying, ClientConfig, Config, Encoding, Handle, Machine, ReadLevel, Replicated, Result,
-    transport::InProcess,
-};
+use raft_runtime::{Applying, Config, Encoding, Handle, Machine, ReadLevel, Replicated, Result};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use tempfile::TempDir;
 
-use crate::cluster::LONG_TIMEOUT;
+use crate::harness::{LONG_TIMEOUT, Network, Site, quick_elections};
 
-/// The directories and the network of a cluster whose servers may run different releases.
-struct Site {
-    size: u64,
-    network: InProcess,
-    directory: TempDir,
+/// Returns a site for `size` servers, which may run different releases.
+fn new_site(size: u64) -> Site {
+    Site::new(size, Network::InProcess).with(quick_elections)
 }
 
 impl Site {
-    fn new(size: u64) -> Self {
-        Self { size, network: InProcess::new(), directory: TempDir::new().unwrap() }
-    }
-
-    fn config(&self, id: u64) -> Config {
-        Config::new()
-            .id(id)
-            .data(self.directory.path().join(format!("n{id}")))
-            .peers((1..=self.size).map(|id| (id, format!("n{id}"))))
-            .transport(self.network.clone())
-            .election_timeout(Duration::from_millis(200))
-            .call_timeout(LONG_TIMEOUT)
-    }
-
     fn start<M>(&self, id: u64) -> Result<Handle<M>>
     where
         M: Replicated + Default + Serialize + DeserializeOwned + Send,
@@ -43,19 +21,6 @@ impl Site {
     /// Returns the configuration of a server whose log a `Log` on this thread collects.
     fn logged(&self, id: u64) -> Config {
         self.config(id).executor(tokio::runtime::Handle::current())
-    }
-
-    fn client(&self) -> ClientConfig {
-        ClientConfig::new(["n1"]).transport(self.network.clone()).call_timeout(LONG_TIMEOUT)
-    }
-}
-
-#[track_caller]
-fn until<M: Replicated>(timer: &Handle<M>, mut condition: impl FnMut() -> bool) {
-    let mut attempts = 0..3_000;
-    while !condition() {
-        assert!(attempts.next().is_some(), "the condition did not become true");
-        timer.sleep(LONG_TIMEOUT / 3_000).wait().unwrap();
     }
 }
 

@@ -5,17 +5,14 @@ use raft_runtime::{Config, Error, Format, GroupConfig, Health, Maintenance, Neve
 
 use super::{
     Appended, Command, First, ForgetsFromOlder, ForgetsNeeds, Jumping, LossyInPostcard,
-    LossyToOlder, MovedAndReordered, Moving, Reordered, Site, SwappedCommands, SwappedFields,
-    WrongToOlder, assert_error, await_local_balance, take_snapshot, until,
+    LossyToOlder, MovedAndReordered, Moving, Reordered, SwappedCommands, SwappedFields,
+    WrongToOlder, assert_error, await_local_balance, new_site, take_snapshot,
 };
-use crate::{
-    cluster::{LONG_TIMEOUT, SHORT_TIMEOUT},
-    log::Log,
-};
+use crate::harness::{LONG_TIMEOUT, Log, SHORT_TIMEOUT, until};
 
 #[test]
 fn a_start_fails_if_the_types_would_misread_the_log_or_the_snapshot() {
-    let site = Site::new(1);
+    let site = new_site(1);
     let server = site.start::<First>(1).unwrap();
     server.write(Command::Deposit(1_000)).wait().unwrap();
     server.shutdown().wait().unwrap();
@@ -34,8 +31,8 @@ fn a_start_fails_if_the_types_would_misread_the_log_or_the_snapshot() {
 
 #[test]
 fn a_backup_is_verified_with_the_code_that_must_load_it() {
-    let site = Site::new(1);
-    let path = site.directory.path().join("backup");
+    let site = new_site(1);
+    let path = site.path("backup");
     let server = site.start::<First>(1).unwrap();
     server.admin().backup(&path).wait().unwrap();
 
@@ -47,14 +44,14 @@ fn a_backup_is_verified_with_the_code_that_must_load_it() {
 
 #[test]
 fn a_server_stops_at_a_received_snapshot_that_it_would_misread() {
-    let site = Site::new(1);
+    let site = new_site(1);
     let config = site.config(1).options(|options| options.snapshot_keep_entries = 0);
     let server = raft_runtime::start(config, First::default()).unwrap();
     server.write(Command::Deposit(5)).wait().unwrap();
     take_snapshot(&server);
 
     let config = Config::new().id(2).in_memory().listen("n2").join(["n1"]);
-    let config = config.transport(site.network.clone());
+    let config = config.transport(site.transport());
     let joiner = raft_runtime::start(config, ForgetsFromOlder::default()).unwrap();
     assert_error(joiner.stopped().timeout(LONG_TIMEOUT).wait(), "`from_older`");
 }
@@ -70,7 +67,7 @@ fn a_snapshot_from_a_wrong_to_older_is_not_used() {
 
 #[test]
 fn a_start_fails_if_the_log_would_be_applied_to_another_initial_state() {
-    let site = Site::new(1);
+    let site = new_site(1);
     let start = |balance| raft_runtime::start(site.config(1), First { balance, limit: 0 });
     let server = start(1_000).unwrap();
     server.write(Command::Deposit(1)).wait().unwrap();
@@ -82,9 +79,9 @@ fn a_start_fails_if_the_log_would_be_applied_to_another_initial_state() {
 
 #[test]
 fn a_member_without_commands_does_not_start_with_types_that_its_peers_would_misread() {
-    let site = Site::new(2);
+    let site = new_site(2);
     let servers = [1, 2].map(|id| site.start::<First>(id).unwrap());
-    until(&servers[1], || servers[1].health().wait().unwrap().is_ready());
+    until(|| servers[1].health().wait().unwrap().is_ready());
     servers[1].shutdown().wait().unwrap();
 
     assert_error(site.start::<SwappedCommands>(2), "`Deposit` has another position");
@@ -92,32 +89,32 @@ fn a_member_without_commands_does_not_start_with_types_that_its_peers_would_misr
 
 #[test]
 fn a_client_with_incompatible_types_is_rejected_and_a_compatible_one_is_served() {
-    let site = Site::new(1);
+    let site = new_site(1);
     let server = site.start::<First>(1).unwrap();
 
-    let swapped = raft_runtime::connect_with::<SwappedCommands>(site.client()).unwrap();
+    let swapped = raft_runtime::connect_with::<SwappedCommands>(site.client_config(1)).unwrap();
     let write = swapped.write(Reordered::Deposit(5)).wait();
     assert!(matches!(write, Err(Error::Rejected(Never::Incompatible(_)))), "{write:?}");
     assert_eq!(swapped.read(()).wait().unwrap(), 0, "its queries are compatible");
-    let jumping = raft_runtime::connect_with::<Jumping>(site.client()).unwrap();
+    let jumping = raft_runtime::connect_with::<Jumping>(site.client_config(1)).unwrap();
     assert_eq!(jumping.read(()).wait().unwrap(), 0, "every server also serves CBOR");
-    let reordered = raft_runtime::connect_with::<MovedAndReordered>(site.client()).unwrap();
+    let reordered = raft_runtime::connect_with::<MovedAndReordered>(site.client_config(1)).unwrap();
     assert_eq!(reordered.write(Reordered::Withdraw(2)).wait().unwrap(), -2);
     assert_eq!(reordered.write(Reordered::Deposit(2)).wait().unwrap(), 0);
 
-    let newer = raft_runtime::connect_with::<ForgetsNeeds>(site.client()).unwrap();
+    let newer = raft_runtime::connect_with::<ForgetsNeeds>(site.client_config(1)).unwrap();
     assert_eq!(newer.write(Appended::Deposit(5)).wait().unwrap(), 5);
     assert_eq!(server.read(()).wait().unwrap(), 5);
 }
 
 #[test]
 fn a_peer_with_incompatible_types_gets_no_entries() {
-    let site = Site::new(1);
+    let site = new_site(1);
     let server = site.start::<First>(1).unwrap();
     server.write(Command::Deposit(5)).wait().unwrap();
 
     let config = Config::new().id(2).in_memory().listen("n2").join(["n1"]);
-    let config = config.transport(site.network.clone());
+    let config = config.transport(site.transport());
     let incompatible = raft_runtime::start(config, SwappedCommands::default()).unwrap();
 
     assert_error(incompatible.stopped().timeout(LONG_TIMEOUT).wait(), "n1 has incompatible types");
@@ -126,7 +123,7 @@ fn a_peer_with_incompatible_types_gets_no_entries() {
 
 #[test]
 fn a_named_replica_with_incompatible_types_does_not_join() {
-    let site = Site::new(2);
+    let site = new_site(2);
     let hosts = [1, 2].map(|id| Runtime::start(site.config(id)).unwrap());
     let group = hosts[0].group(GroupConfig::new("a").members([1]), First::default()).unwrap();
     group.write(Command::Deposit(5)).wait().unwrap();
@@ -148,7 +145,7 @@ fn a_named_replica_with_incompatible_types_does_not_join() {
 #[tokio::test]
 async fn a_named_group_is_created_only_by_members_with_compatible_types() {
     let log = Log::capture();
-    let site = Site::new(2);
+    let site = new_site(2);
     let hosts = [1, 2].map(|id| Runtime::start(site.logged(id)).unwrap());
     let first = hosts[0].group("a", First::default()).unwrap();
     let incompatible = hosts[1].group("a", SwappedCommands::default()).unwrap();
@@ -168,7 +165,7 @@ async fn a_named_group_is_created_only_by_members_with_compatible_types() {
 
 #[test]
 fn an_initial_member_that_returns_with_incompatible_types_does_not_bootstrap() {
-    let site = Site::new(3);
+    let site = new_site(3);
     let hosts = [1, 2, 3].map(|id| Runtime::start(site.config(id)).unwrap());
     hosts[0].all_groups().wait().unwrap();
 

@@ -1,14 +1,15 @@
 //! A server does not serve other values than its version has recorded.
 
-#![expect(clippy::disallowed_types, reason = "the order of a hash table is a subject")]
-
-use std::collections::HashMap;
+use std::{
+    collections::HashMap,
+    sync::atomic::{AtomicBool, Ordering::SeqCst},
+};
 
 use raft_runtime::{Applying, Machine, ReadLevel, Runtime};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{Command, Site, Usual, amount, assert_error, await_local_balance, take_snapshot};
-use crate::cluster::LONG_TIMEOUT;
+use super::{Command, Usual, amount, assert_error, await_local_balance, new_site, take_snapshot};
+use crate::harness::LONG_TIMEOUT;
 
 const DIFFERS: &str = "differs from the one that version 1 has recorded, in `balance`.";
 
@@ -19,7 +20,7 @@ release!(AdmitsTheFee { balance, limit }, Command, |command| amount(command) - 1
 
 #[test]
 fn a_server_whose_replay_reaches_other_values_stops_and_keeps_its_data() {
-    let site = Site::new(1);
+    let site = new_site(1);
     let server = site.start::<Usual>(1).unwrap();
     for _ in 0..20 {
         server.write(Command::Deposit(100)).wait().unwrap();
@@ -46,7 +47,7 @@ fn a_server_whose_replay_reaches_other_values_stops_and_keeps_its_data() {
 
 #[tokio::test]
 async fn a_named_replica_is_compared_with_its_state_before_a_restart_of_its_host() {
-    let site = Site::new(1);
+    let site = new_site(1);
     let host = Runtime::start(site.config(1)).unwrap();
     let group = host.group("a", Usual::default()).unwrap();
     group.write(Command::Deposit(5)).await.unwrap();
@@ -58,40 +59,36 @@ async fn a_named_replica_is_compared_with_its_state_before_a_restart_of_its_host
     assert_error(group.stopped().timeout(LONG_TIMEOUT).await, DIFFERS);
 }
 
-/// Defines an account whose stored balance is read through the function `$read`.
-macro_rules! account {
-    ($name:ident, $read:literal) => {
-        #[derive(Default, Serialize, Deserialize)]
-        struct $name {
-            #[serde(deserialize_with = $read)]
-            balance: i64,
-            #[serde(serialize_with = "write_as_list", deserialize_with = "read_from_list")]
-            deposits: HashMap<i64, u64>,
-        }
+/// Whether the code of [`Deposits`] has been changed, so that it misreads its stored balance.
+static ROUNDS_BALANCE: AtomicBool = AtomicBool::new(false);
 
-        impl Machine for $name {
-            type Command = i64;
-            type Reply = ();
-            type Query = ();
-            type Answer = i64;
-
-            fn apply(&mut self, _: &Applying, cents: i64) {
-                self.balance += cents;
-                *self.deposits.entry(cents).or_default() += 1;
-            }
-
-            fn query(&self, (): ()) -> i64 {
-                self.balance
-            }
-        }
-    };
+#[derive(Default, Serialize, Deserialize)]
+struct Deposits {
+    #[serde(deserialize_with = "read_balance")]
+    balance: i64,
+    #[serde(serialize_with = "write_as_list", deserialize_with = "read_from_list")]
+    deposits: HashMap<i64, u64>,
 }
 
-account!(Exact, "i64::deserialize");
-account!(Rounding, "round");
+impl Machine for Deposits {
+    type Command = i64;
+    type Reply = ();
+    type Query = ();
+    type Answer = i64;
 
-fn round<'de, D: Deserializer<'de>>(from: D) -> Result<i64, D::Error> {
-    i64::deserialize(from).map(|cents| cents / 100 * 100)
+    fn apply(&mut self, _: &Applying, cents: i64) {
+        self.balance += cents;
+        *self.deposits.entry(cents).or_default() += 1;
+    }
+
+    fn query(&self, (): ()) -> i64 {
+        self.balance
+    }
+}
+
+fn read_balance<'de, D: Deserializer<'de>>(from: D) -> Result<i64, D::Error> {
+    let cents = i64::deserialize(from)?;
+    Ok(if ROUNDS_BALANCE.load(SeqCst) { cents / 100 * 100 } else { cents })
 }
 
 fn write_as_list<S: Serializer>(map: &HashMap<i64, u64>, to: S) -> Result<S::Ok, S::Error> {
@@ -104,9 +101,9 @@ fn read_from_list<'de, D: Deserializer<'de>>(from: D) -> Result<HashMap<i64, u64
 
 #[test]
 fn other_values_in_a_snapshot_are_a_difference_but_the_order_of_a_hash_table_is_not() {
-    let site = Site::new(1);
+    let site = new_site(1);
     for round in 1..=3 {
-        let server = site.start::<Exact>(1).unwrap();
+        let server = site.start::<Deposits>(1).unwrap();
         (1..=10).for_each(|cents| server.write(cents).wait().unwrap());
         take_snapshot(&server);
         server.write(0).wait().unwrap();
@@ -115,5 +112,6 @@ fn other_values_in_a_snapshot_are_a_difference_but_the_order_of_a_hash_table_is_
         server.shutdown().wait().unwrap();
     }
 
-    assert_error(site.start::<Rounding>(1), DIFFERS);
+    ROUNDS_BALANCE.store(true, SeqCst);
+    assert_error(site.start::<Deposits>(1), DIFFERS);
 }

@@ -1,14 +1,14 @@
 //! A server warns if its start may not have the effect that the operator expects.
 
-use super::{Command, First, Site};
-use crate::log::Log;
+use super::{Command, First, new_site};
+use crate::harness::Log;
 
 const NEW_CLUSTER: &str = "a new, empty cluster has been created";
 
 #[tokio::test]
 async fn a_restart_without_the_data_causes_a_warning() {
     let log = Log::capture();
-    let site = Site::new(1);
+    let site = new_site(1);
     let deposit = async || {
         let server = raft_runtime::start(site.logged(1), First::default()).unwrap();
         let balance = server.write(Command::Deposit(1)).await.unwrap();
@@ -18,14 +18,14 @@ async fn a_restart_without_the_data_causes_a_warning() {
     assert_eq!(deposit().await, (1, 1));
     assert_eq!(deposit().await, (2, 1));
 
-    std::fs::remove_dir_all(site.directory.path().join("n1")).unwrap();
+    std::fs::remove_dir_all(site.data(1)).unwrap();
     assert_eq!(deposit().await, (1, 2));
 }
 
 #[tokio::test]
 async fn only_a_chosen_setting_that_the_cluster_ignores_causes_a_warning() {
     let log = Log::capture();
-    let site = Site::new(1);
+    let site = new_site(1);
     let run = async |configure: fn(&mut raft_core::Options)| {
         let server =
             raft_runtime::start(site.logged(1).options(configure), First::default()).unwrap();

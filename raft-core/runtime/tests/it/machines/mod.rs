@@ -1,0 +1,6 @@
+//! The state machines that the tests of several modules share.
+
+mod hooked;
+pub(crate) mod ledger;
+
+pub(crate) use self::hooked::Hooked;
