@@ -359,7 +359,7 @@ fn a_custom_format_is_compared_unless_its_server_opts_out() {
         opted_out.server(1).write(50).wait().unwrap();
         custom.server(1).sleep(AFTER_FIRST_PAUSE).wait().unwrap();
     }
-    custom.until(|| compared_index(&custom.server(1)) > 0);
+    until(|| compared_index(&custom.server(1)) > 0);
     assert_eq!(compared_index(&opted_out.server(1)), 0);
 }
 

@@ -13,7 +13,7 @@ use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, Share
 use raft_runtime::{Config, Handle, start, transport::InProcess};
 
 use super::{Queue, enqueue};
-use crate::harness::{single, until};
+use crate::harness::single;
 
 /// Records the gauges by their name and the values of their labels, such as `raft_term raft 1`.
 #[derive(Default)]

@@ -44,7 +44,7 @@ fn a_renewed_certificate_is_reloaded_and_a_bad_one_is_not() {
     for days in [3, 4] {
         let written = Certificates::new(&ours).valid_for(days * DAY).renew().create([1]).unwrap();
         assert_eq!(written, [ours.join("n1.pem")]);
-        wait_until("the file is reloaded", || days_left(&tls) == days.into());
+        wait_until("the file is reloaded", || days_left(&tls) == u64::from(days));
     }
 
     let expiry = tls.expires_at().unwrap().duration_since(SystemTime::UNIX_EPOCH).unwrap();
