@@ -1,0 +1,26 @@
+//! Tests of the handles, against servers with real files.
+
+mod admin;
+mod all_groups;
+mod automatic_comparison;
+mod callbacks;
+mod calls;
+mod catalogue;
+mod cluster;
+mod comparison;
+mod crowding;
+mod group_recovery;
+mod groups;
+mod hosts;
+mod joining;
+mod lost_replicas;
+mod machine_types;
+mod matrix;
+mod owners;
+mod recovery;
+mod removals;
+mod shrinking;
+mod timers;
+mod upgrades;
+mod upkeep;
+mod walkthroughs;

@@ -1,0 +1,114 @@
+//! A state machine with large commands and results.
+
+use std::{
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+    },
+    task::{Context, Poll, Waker},
+    thread,
+    time::Duration,
+};
+
+use raft_runtime::{Applying, Call, Config, Handle, Machine, Result};
+use serde::{Deserialize, Serialize};
+
+use crate::harness::{LONG_TIMEOUT, Site, wait_until};
+
+/// Counts the bytes that were written, and returns texts of any requested length.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Texts {
+    latest: String,
+    written_bytes: usize,
+    #[serde(skip)]
+    pub(crate) results: Arc<AtomicUsize>,
+    #[serde(skip)]
+    pub(crate) is_blocked: Arc<AtomicBool>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Command {
+    Store(String),
+    Produce(usize),
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Query {
+    WrittenBytes,
+    Produce(usize),
+    /// Takes longer than a client waits for a silent server.
+    ProduceSlowly(usize),
+    /// Returns when the replica is not blocked.
+    Pass,
+}
+
+impl Machine for Texts {
+    type Command = Command;
+    type Reply = String;
+    type Query = Query;
+    type Answer = String;
+
+    fn apply(&mut self, _: &Applying, command: Command) -> String {
+        match command {
+            Command::Store(text) => {
+                self.written_bytes += text.len();
+                self.latest = text;
+                String::new()
+            }
+            Command::Produce(bytes) => self.query(Query::Produce(bytes)),
+        }
+    }
+
+    fn query(&self, query: Query) -> String {
+        match query {
+            Query::WrittenBytes => self.written_bytes.to_string(),
+            Query::Produce(bytes) => {
+                self.results.fetch_add(1, SeqCst);
+                "x".repeat(bytes)
+            }
+            Query::ProduceSlowly(bytes) => {
+                let text = self.query(Query::Produce(bytes));
+                thread::sleep(Duration::from_millis(2_500));
+                text
+            }
+            Query::Pass => {
+                self.results.fetch_add(1, SeqCst);
+                wait_until("the end of the block", || !self.is_blocked.load(SeqCst));
+                String::new()
+            }
+        }
+    }
+}
+
+pub(crate) fn store(bytes: usize) -> Command {
+    Command::Store("x".repeat(bytes))
+}
+
+/// Starts all calls, and then returns their results one by one.
+pub(crate) fn together<T, Kind>(
+    calls: impl Iterator<Item = Call<T, Kind>>,
+) -> impl Iterator<Item = Result<T>> {
+    let start = |call: Call<T, Kind>| {
+        let mut call = call.timeout(LONG_TIMEOUT);
+        let early = Pin::new(&mut call).poll(&mut Context::from_waker(Waker::noop()));
+        (early, call)
+    };
+
+    let started: Vec<_> = calls.map(start).collect();
+    started.into_iter().map(|(early, call)| match early {
+        Poll::Ready(result) => result,
+        Poll::Pending => call.wait(),
+    })
+}
+
+impl Site {
+    /// Starts the server `id` with [`Texts`].
+    pub(super) fn start_texts(
+        &self,
+        id: u64,
+        change: impl FnOnce(Config) -> Config,
+    ) -> Handle<Texts> {
+        raft_runtime::start(change(self.config(id)), Texts::default()).unwrap()
+    }
+}
