@@ -3,10 +3,10 @@
 //! Unlike timings, these counts do not depend on the hardware, so most tests assert exact values.
 //! This is a separate test binary because it installs a counting allocator.
 
-#[path = "../benches/peers/cell.rs"]
+#[path = "../perf/core/src/cell.rs"]
 #[expect(dead_code, reason = "the bench uses more of it")]
 mod cell;
-#[path = "../benches/peers/ours.rs"]
+#[path = "../perf/core/src/ours.rs"]
 #[expect(dead_code, reason = "the bench uses more of it")]
 mod ours;
 

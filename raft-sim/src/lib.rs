@@ -7,6 +7,9 @@
 //! To test your own state machine, use `Cluster` and `Simulation` (default feature `runtime`).
 //! `docs/build/testing.md` describes both.
 //!
+//! All Cargo features are on by default. Without them, the crate builds faster, and still fuzzes,
+//! replays, shrinks and explains. `docs/reference/cli.md` lists what each feature adds.
+//!
 //! # Run a seed
 //!
 //! ```
@@ -89,6 +92,12 @@
 //! | [`lin`], [`workload`] | The linearizability checker (the package `raft-lin`), and the simulated clients. |
 //! | [`random`], [`digest`], [`units`], `collections`, `files` | Deterministic randomness and small utilities. |
 
+// Only the full build can tell whether the engine has code that no command uses.
+#![cfg_attr(
+    not(all(feature = "check", feature = "lab")),
+    allow(dead_code, unused_imports, reason = "the commands that are left out use it")
+)]
+
 /// Runs the examples in `docs/build/testing.md` as doctests.
 #[cfg(all(doctest, feature = "runtime"))]
 #[doc = include_str!("../../docs/build/testing.md")]
@@ -104,12 +113,15 @@ pub mod error;
 mod escape;
 pub mod exit;
 mod explain;
+#[cfg(feature = "lab")]
 mod explore;
+#[cfg(feature = "lab")]
 #[doc(hidden)]
 pub mod export;
 #[doc(hidden)]
 pub mod files;
 pub mod fuzz;
+#[cfg(feature = "lab")]
 mod measure;
 pub mod oracle;
 pub mod outcome;

@@ -45,13 +45,16 @@ pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The reason why an operation has failed.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub enum Failure {
+    /// The runtime has reported an error.
     Cluster(Error),
+    /// The state machine has rejected the request.
     Rejected(Rejection),
     /// The request is malformed, for the given reason.
     Invalid(String),
     /// The named feature needs version 2.
     NeedsUpgrade(&'static str),
+    /// A watch cannot continue without missing changes.
     Gap(Gap),
     /// The next page of a list cannot be read at the revision of the first.
     ListExpired,
@@ -131,14 +134,15 @@ pub(crate) enum OutcomeSource {
 
 /// A connection to a cluster.
 #[derive(Clone)]
-pub(crate) struct Api {
+pub struct Api {
     pub(crate) handle: Handle<Keyspace>,
     /// Whether the cluster is known to be at version 2, which it then never leaves.
     is_upgraded: Arc<AtomicBool>,
 }
 
 impl Api {
-    pub(crate) fn new(handle: Handle<Keyspace>) -> Self {
+    /// Wraps a handle of the cluster.
+    pub fn new(handle: Handle<Keyspace>) -> Self {
         Self { handle, is_upgraded: Arc::default() }
     }
 
@@ -197,7 +201,8 @@ impl Api {
         self.probe().await?.ok_or_else(unexpected)
     }
 
-    pub(crate) async fn change_quota(&self, request: Request) -> Result<(), Failure> {
+    /// Writes a request that changes the quota.
+    pub async fn change_quota(&self, request: Request) -> Result<(), Failure> {
         self.require("the quota").await?;
         response(self.handle.write(Added(request)).await?).map(drop)
     }
@@ -212,7 +217,7 @@ impl Api {
     }
 
     /// Returns the position at the end of the store's current revision.
-    pub(crate) async fn head(&self) -> Result<Position, Failure> {
+    pub async fn head(&self) -> Result<Position, Failure> {
         self.usage().await?.revision.map(Position::end_of).ok_or_else(unexpected)
     }
 
@@ -233,11 +238,7 @@ impl Api {
     }
 
     /// Returns the first page of `listing`. To continue a list, pass the `revision` of its first page.
-    pub(crate) async fn list(
-        &self,
-        listing: Listing,
-        revision: Option<u64>,
-    ) -> Result<Page, Failure> {
+    pub async fn list(&self, listing: Listing, revision: Option<u64>) -> Result<Page, Failure> {
         let Some(revision) = revision else { return self.list_current(listing).await };
         let page = match self.handle.read(Added(Lookup::ListAt(listing.clone(), revision))).await {
             Ok(Added(Found::PageAt(page))) => page,
@@ -267,7 +268,7 @@ impl Api {
 
     /// Applies `transaction`. A repetition under an idempotency key gets the first outcome even
     /// while the cluster accepts no writes.
-    pub(crate) async fn transact(&self, transaction: Transaction) -> Result<Outcome, Failure> {
+    pub async fn transact(&self, transaction: Transaction) -> Result<Outcome, Failure> {
         let repeatable = transaction.idempotency_key.is_some().then(|| transaction.clone());
         match (self.submit(transaction).await, repeatable) {
             (Err(Failure::Cluster(error)), Some(transaction)) => {
@@ -319,13 +320,8 @@ impl Api {
         changes(self.handle.read(Added(Lookup::Changes(keys.clone(), after))).await?)
     }
 
-    /// Does the same as [`Api::changes`], but waits up to [`PROGRESS_INTERVAL`] for a change if there
-    /// is none.
-    pub(crate) async fn await_changes(
-        &self,
-        keys: &Keys,
-        after: Position,
-    ) -> Result<Changes, Failure> {
+    /// Does the same as `changes`, but waits up to `PROGRESS_INTERVAL` for a change if there is none.
+    pub async fn await_changes(&self, keys: &Keys, after: Position) -> Result<Changes, Failure> {
         let mut watch = self.handle.watch(Added(Lookup::Changes(keys.clone(), after)));
         let first = match watch.next().timeout(PROGRESS_INTERVAL).await {
             // Unlike a watch, a read reports why the cluster does not respond.

@@ -1,4 +1,4 @@
-//! Servers as child processes, for the demo, the torture and tests.
+//! Servers as child processes, for the demo, the tests, the torture and the benchmarks.
 
 use std::{
     fs::File,
@@ -13,7 +13,6 @@ use raft_core::{NodeId, client::protocol::Book, rsm::machines::Kv};
 use raft_runtime::Handle;
 use rustix::process::{Pid, Signal, getppid, kill_process};
 
-pub use crate::tools::demo::demo;
 use crate::{
     client::{self, retry},
     error::Trouble,

@@ -18,7 +18,7 @@ use std::{
 
 use bytes::Bytes;
 pub use keys::KeyCommand;
-pub(crate) use lock::Lock;
+pub use lock::Lock;
 use raft_core::rsm::machines::Kv;
 use raft_runtime::{Error, Handle};
 

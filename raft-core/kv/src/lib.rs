@@ -1,10 +1,15 @@
 //! A replicated key-value server, built on `raft-runtime`. `docs/operate/server.md` is its manual.
+//!
+//! This library has no stable interface. It exists because the tests, the torture and the benchmarks
+//! use the same state machine, client and lock as the program `kv`.
 
-mod api;
+pub mod api;
 pub mod backup;
 pub mod children;
 pub mod client;
 pub mod commands;
+pub mod demo;
+pub mod disk_faults;
 mod error;
 mod event_id;
 mod http;
@@ -16,7 +21,4 @@ pub mod server;
 pub mod settings;
 mod store;
 pub mod tls;
-mod tools;
 mod unique_fields;
-
-pub use tools::{footprint, soak, torture};

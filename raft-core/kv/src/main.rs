@@ -9,11 +9,11 @@ use std::{
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, parser::ValueSource};
 use raft_kv::{
-    backup, children,
+    backup,
     commands::{Group, KeyCommand, ReaderGone, Trouble},
-    footprint,
+    demo::demo,
     server::Serve,
-    settings, soak, tls, torture,
+    settings, tls,
 };
 use raft_runtime::{AdminCommand, Error, RecoverArgs, RestoreArgs};
 
@@ -76,12 +76,6 @@ enum Command {
     Certs(tls::Certs),
     /// Start three servers, write, kill the leader, read everything back
     Demo,
-    /// Inject faults into a cluster, and check what its clients see
-    Torture(torture::Plan),
-    /// Measure the memory, bytes written and restart time of a server with a large state
-    Footprint(footprint::Plan),
-    /// Follow the memory of three servers under many writes and watchers
-    Soak(soak::Plan),
 }
 
 /// The exit code of any failure other than a request with an unknown outcome.
@@ -165,9 +159,6 @@ fn run(Arguments { command, json, group, event_id, .. }: Arguments) -> Result<Ex
         Command::Restore { what, data } => backup::restore(&what.file, &data, what.gap),
         Command::Recover(flags) => group.recover(&flags.directories, flags.gap, flags.dry_run),
         Command::Certs(certs) => certs.run(),
-        Command::Demo => children::demo(),
-        Command::Torture(plan) => torture::torture(&plan),
-        Command::Footprint(plan) => footprint::footprint(&plan),
-        Command::Soak(plan) => soak::soak(&plan),
+        Command::Demo => demo(),
     }
 }

@@ -24,13 +24,14 @@ use crate::{
     api::Api,
     children,
     commands::Group,
+    disk_faults::{self, Faults},
     error::Trouble,
     http,
     machine::{self, Keyspace},
     quota,
     recorder::Record,
     settings::{parse_boolean, parse_size},
-    store::{self, Faults, Kind},
+    store::Kind,
     tls::Identity,
 };
 
@@ -296,7 +297,7 @@ impl Serve {
         let data = self.data.clone().unwrap_or_else(|| format!("kv-n{}", self.id()).into());
         config = match self.faults {
             None => config.data(data),
-            Some(faults) => config.fs(store::directory(&data, Some(faults))?),
+            Some(faults) => config.fs(disk_faults::directory(&data, faults)?),
         };
         Ok(match self.record.recorder()? {
             None => config,

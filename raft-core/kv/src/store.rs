@@ -1,6 +1,4 @@
-//! The choice of a log store, and disk faults for tests.
-
-pub(crate) use crate::tools::disk_faults::{Faults, directory};
+//! The choice of a log store.
 
 /// The log store of a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

@@ -5,7 +5,6 @@
 //! result among the files determines the exit code.
 
 mod input;
-mod measure;
 mod reference;
 mod verdict;
 
@@ -51,9 +50,6 @@ pub(super) fn run(args: &CheckArgs) -> Result<Exit, CliError> {
 
     if let Some(runs) = args.twin {
         return reference::run(args, runs);
-    }
-    if let Some(max_operations) = args.measure {
-        return measure::run(args, max_operations, &options.budget, time_ms);
     }
 
     let initial = Initial::parse(&args.initial).map_err(|expected| CliError::BadValue {

@@ -16,7 +16,7 @@ use publish::{CiReporter, OutputErrors};
 
 use crate::{
     cli::{
-        args::{FuzzArgs, FuzzMore, OutputArgs},
+        args::{FuzzArgs, OutputArgs},
         error::CliError,
         exit::Exit,
         interrupt::Interrupt,
@@ -52,18 +52,18 @@ pub(super) const FINDINGS: &str = "findings";
 ///
 /// # Errors
 /// Fails if an argument is invalid or the output directory is not writable.
-pub(super) fn run(systems: &[System], args: &FuzzArgs, more: &FuzzMore) -> Result<Exit, CliError> {
+pub(super) fn run(systems: &[System], args: &FuzzArgs) -> Result<Exit, CliError> {
     let seeds = resolve::seeds(&args.seeds)?;
     let variable = |name: &str| env::var(name).ok();
-    let shard = more.shard.as_deref().map(|text| resolve::shard(text, &variable)).transpose()?;
-    let mut campaign = campaign_of(systems, args, more, &seeds, shard)?;
+    let shard = args.shard.as_deref().map(|text| resolve::shard(text, &variable)).transpose()?;
+    let mut campaign = campaign_of(systems, args, &seeds, shard)?;
 
     // A shard covers less than the whole fuzz campaign, so coverage is checked only after merging.
     let asked = Asked::new(seeds.first, seeds.count, shard, campaign.gate);
     campaign.gate &= shard.is_none();
 
-    let known = read_known(more.known.as_deref())?;
-    let mut corpus = more.corpus.as_deref().map(Corpus::open).transpose()?;
+    let known = read_known(args.known.as_deref())?;
+    let mut corpus = args.corpus.as_deref().map(Corpus::open).transpose()?;
     if let Some(corpus) = &mut corpus {
         for warning in corpus.warnings() {
             print::note(&format!("warning: {warning}"));
@@ -88,13 +88,13 @@ pub(super) fn run(systems: &[System], args: &FuzzArgs, more: &FuzzMore) -> Resul
         subject: Subject::of(&campaign),
         asked,
         program: program(),
-        publish: CiReporter::new(more.junit.as_deref()),
+        publish: CiReporter::new(args.junit.as_deref()),
         output_errors: OutputErrors::default(),
     };
 
     let besides = Besides {
         known,
-        shrink_events: more.shrink_events,
+        shrink_events: args.shrink_events,
         skipped: campaign.first - seeds.first,
         corpus: corpus.as_mut(),
     };
@@ -121,7 +121,7 @@ pub(super) fn run(systems: &[System], args: &FuzzArgs, more: &FuzzMore) -> Resul
         wall_ms: watch.millis(),
         program: &program,
     };
-    print_reports(&account, &report, &publish, &args.output, more.details, &mut output_errors);
+    print_reports(&account, &report, &publish, &args.output, args.details, &mut output_errors);
     Ok(output_errors.exit(account.exit()))
 }
 
@@ -129,7 +129,6 @@ pub(super) fn run(systems: &[System], args: &FuzzArgs, more: &FuzzMore) -> Resul
 fn campaign_of(
     systems: &[System],
     args: &FuzzArgs,
-    more: &FuzzMore,
     seeds: &Seeds,
     shard: Option<Shard>,
 ) -> Result<Campaign, CliError> {
@@ -139,7 +138,7 @@ fn campaign_of(
     };
 
     let mut plan = args.plan.clone();
-    if let Some(path) = &more.from {
+    if let Some(path) = &args.from {
         plan.settings.push(format!("{SCRIPT}={path}"));
     }
     let recipe = resolve::recipe(systems, &plan, seeds.profile.as_deref(), first)?;

@@ -14,20 +14,23 @@
 
 #[doc(hidden)]
 pub mod args;
-mod bench;
 mod branch;
+#[cfg(feature = "check")]
 mod check;
 mod diff;
 mod doctor;
 mod environment;
 mod explain;
+#[cfg(feature = "lab")]
 mod explore;
+#[cfg(feature = "lab")]
 mod export;
 mod fuzz;
 mod import;
 mod inspect;
 #[doc(hidden)]
 pub mod interrupt;
+#[cfg(feature = "lab")]
 mod measure;
 mod merge;
 #[doc(hidden)]
@@ -44,15 +47,14 @@ mod selftest;
 mod shrink;
 mod subject;
 mod view;
-mod zoo;
 
 #[doc(hidden)]
 pub use crate::{error, exit};
 
 use std::process::ExitCode;
 
-use args::{Command, LaterCommand};
-use clap::{ArgMatches, FromArgMatches, Subcommand};
+use args::Command;
+use clap::{ArgMatches, FromArgMatches};
 use error::CliError;
 use exit::Exit;
 
@@ -98,6 +100,7 @@ pub fn main(systems: &[System]) -> ExitCode {
 /// others are printed.
 fn parse_and_run(mut systems: Vec<System>) -> Result<Exit, clap::Error> {
     let mut matches = args::command().try_get_matches()?;
+    args::check_built(&matches)?;
     if let Err(error) = environment::check_spelling(&matches) {
         return Ok(report_error(error));
     }
@@ -117,7 +120,7 @@ fn parse_and_run(mut systems: Vec<System>) -> Result<Exit, clap::Error> {
     if args::command_line(&matches).is_some() && !handles_signals {
         interrupt::exit_on_first_signal();
     }
-    Ok(dispatch(&systems, &matches)?.unwrap_or_else(report_error))
+    Ok(dispatch(&systems, &Command::from_arg_matches(&matches)?).unwrap_or_else(report_error))
 }
 
 fn report_error(error: CliError) -> Exit {
@@ -125,49 +128,37 @@ fn report_error(error: CliError) -> Exit {
     error.exit()
 }
 
-/// Runs the command that `matches` selects. The outer error comes from clap.
-fn dispatch(
-    systems: &[System],
-    matches: &ArgMatches,
-) -> Result<Result<Exit, CliError>, clap::Error> {
-    if matches.subcommand_name().is_some_and(LaterCommand::has_subcommand) {
-        let LaterCommand::Scenarios(args) = LaterCommand::from_arg_matches(matches)?;
-        return Ok(scenarios::run(systems, &args));
-    }
-
-    Ok(match &Command::from_arg_matches(matches)? {
-        Command::Run(args) => {
-            let more: args::RunMore = args::more(matches)?;
-            match &more.script {
-                Some(path) => script::run(systems, args, path, more.bless),
-                None => run::run(systems, args),
-            }
-        }
-        Command::Fuzz(args) => fuzz::run(systems, args, &args::more(matches)?),
-        Command::Replay(args) => {
-            let more: args::ReplayMore = args::more(matches)?;
-            match more.branch {
-                Some(event) => branch::run(systems, args, event),
-                None if more.looks() => inspect::run(systems, args, &more),
-                None => replay::run(systems, args),
-            }
-        }
+fn dispatch(systems: &[System], command: &Command) -> Result<Exit, CliError> {
+    match command {
+        Command::Run(args) => match &args.script {
+            Some(path) => script::run(systems, args, path, args.bless),
+            None => run::run(systems, args),
+        },
+        Command::Fuzz(args) => fuzz::run(systems, args),
+        Command::Replay(args) => match args.branch {
+            Some(event) => branch::run(systems, args, event),
+            None if args.looks() => inspect::run(systems, args),
+            None => replay::run(systems, args),
+        },
+        Command::Scenarios(args) => scenarios::run(systems, args),
         Command::Shrink(args) => shrink::run(systems, args),
         Command::Explain(args) => explain::run(systems, args),
         Command::Diff(args) => diff::run(systems, args),
         Command::View(args) => view::run(systems, args),
+        #[cfg(feature = "lab")]
         Command::Explore(args) => explore::run(systems, args),
+        #[cfg(feature = "lab")]
         Command::Export(args) => export::run(systems, args),
         Command::Import(args) => import::run(args),
+        #[cfg(feature = "lab")]
         Command::Measure(args) => measure::run(systems, args),
         Command::Merge(args) => merge::run(args),
+        #[cfg(feature = "check")]
         Command::Check(args) => check::run(args),
         Command::Doctor(args) => doctor::run(systems, args),
         Command::Selftest(args) => selftest::run(args),
-        Command::Bench(args) => bench::run(systems, args),
-        Command::Zoo(args) => zoo::run(args),
         Command::Digest(args) => doctor::digests(systems, args),
-    })
+    }
 }
 
 /// Disables the rules that `--without-oracle` names individually, in every system.

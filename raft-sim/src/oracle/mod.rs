@@ -164,8 +164,8 @@ impl fmt::Display for OracleId {
     }
 }
 
-/// The set of invariant checks (oracles) that a run performs. The `bench` command compares the cost
-/// of these sets.
+/// The set of invariant checks (oracles) that a run performs. A benchmark compares the cost of
+/// these sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OracleLevel {
     /// No oracle is checked.

@@ -340,23 +340,3 @@ fn the_comparison_with_the_reference_checker_reports_its_counts() {
     assert_eq!(run(dir.path(), "check --twin 0 --quiet").code, Some(4));
     assert_eq!(run(dir.path(), "check --twin 5 file").code, Some(2));
 }
-
-#[test]
-fn the_measured_table_goes_between_its_markers() {
-    let dir = tempfile::tempdir().unwrap();
-    let begin = "<!-- measured: written by `raft-sim check --measure 1000000 --write \
-                 docs/simulate/histories.md` -->\n";
-    let page = format!("before\n{begin}old\n<!-- end of measured -->\nafter\n");
-    write(dir.path(), "page.md", &page);
-
-    let ran = run(dir.path(), "check --measure 1000 --write page.md --quiet");
-    assert_eq!(ran.code, Some(0), "{ran:?}");
-    let text = fs::read_to_string(dir.path().join("page.md")).unwrap();
-    assert!(text.starts_with("before\n") && text.ends_with("after\n"), "{text}");
-    assert_eq!(text.matches("\n| 1000 | ").count(), 36, "{text}");
-    assert!(!text.contains("old"), "{text}");
-
-    write(dir.path(), "plain.md", "nothing here\n");
-    let ran = run(dir.path(), "check --measure 1000 --write plain.md --quiet");
-    assert_eq!(ran.code, Some(2), "{ran:?}");
-}

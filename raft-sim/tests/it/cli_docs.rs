@@ -41,7 +41,8 @@ fn help_and_manual_list_every_profile() {
 #[test]
 fn the_pages_mention_only_flags_and_commands_that_exist() {
     /// Flags of `cargo`, which the pages also use.
-    const CARGO: [&str; 4] = ["--bin", "--git", "--locked", "--release"];
+    const CARGO: [&str; 6] =
+        ["--bin", "--features", "--git", "--locked", "--no-default-features", "--release"];
 
     let mut command = args::command();
     command.build();

@@ -1,9 +1,8 @@
-//! Tests of the commands that read or write saved runs, and of `doctor`, `bench`, `selftest` and
-//! `zoo`.
+//! Tests of the commands that read or write saved runs, and of `doctor` and `selftest`.
 
 use std::fs;
 
-use crate::cli_run::{at, count_at, program, run};
+use crate::cli_run::{at, program, run};
 
 #[test]
 fn a_run_prints_its_explanation_and_its_trace_replays_exactly() {
@@ -171,19 +170,6 @@ fn the_doctor_compares_processes() {
 }
 
 #[test]
-fn bench_measures_three_levels() {
-    let dir = tempfile::tempdir().unwrap();
-    let ran = run(dir.path(), "bench --system naive --runs 3 --json --quiet");
-    assert_eq!(ran.code, Some(0), "{ran:?}");
-
-    let value = ran.json();
-    for level in ["none", "safety", "all"] {
-        assert!(count_at(&value, &format!("/oracles/{level}/events_per_s")) > 0);
-        assert!(at(&value, &format!("/oracles/{level}/runs_per_s")).is_u64());
-    }
-}
-
-#[test]
 fn selftest_names_the_oracle_that_caught_each_bug() {
     let dir = tempfile::tempdir().unwrap();
     let ran = run(dir.path(), "selftest half-is-majority commit-regress --json");
@@ -195,38 +181,4 @@ fn selftest_names_the_oracle_that_caught_each_bug() {
 
     let ran = run(dir.path(), "selftest no-such-bug");
     assert_eq!(ran.code, Some(4), "{ran:?}");
-}
-
-#[test]
-fn a_zoo_patch_that_no_longer_fits_is_named() {
-    let dir = tempfile::tempdir().unwrap();
-    let root = dir.path();
-    for (path, text) in [
-        ("tree/Cargo.toml", "[workspace]\nmembers = [\"raft-sim\"]\n"),
-        ("tree/raft-sim/Cargo.toml", ""),
-        ("tree/raft-sim/src/a.rs", "fn a() {}\n"),
-        (
-            "tree/raft-sim/zoo/lost.patch.toml",
-            "id = \"lost\"\nbug = \"etcd #1\"\nabout = \"-\"\noracle = \"live\"\nseeds_max = 1\n\
-             [[hunk]]\nfile = \"raft-sim/src/a.rs\"\nanchor = \"fn b\"\nreplacement = \"fn c\"\n",
-        ),
-    ] {
-        fs::create_dir_all(root.join(path).parent().unwrap()).unwrap();
-        fs::write(root.join(path), text).unwrap();
-    }
-
-    let ran = run(root, "zoo --tree tree --work work --dry-run");
-    assert_eq!(ran.code, Some(2), "{ran:?}");
-    assert!(
-        ran.err.contains("lost.patch.toml") && ran.err.contains("raft-sim/src/a.rs"),
-        "{ran:?}"
-    );
-    assert!(ran.err.contains("0 times"), "{ran:?}");
-
-    let patch = root.join("tree/raft-sim/zoo/lost.patch.toml");
-    let text = fs::read_to_string(&patch).unwrap().replace("fn b", "fn a");
-    fs::write(&patch, text).unwrap();
-    let ran = run(root, "zoo --tree tree --work work --dry-run");
-    assert_eq!(ran.code, Some(0), "{ran:?}");
-    assert_eq!(fs::read_to_string(root.join("tree/raft-sim/src/a.rs")).unwrap(), "fn a() {}\n");
 }

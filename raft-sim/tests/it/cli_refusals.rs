@@ -37,10 +37,8 @@ fn an_invalid_argument_is_a_usage_error_that_names_the_expected_value() {
         ("replay x --node two", "such as 2 or n2"),
         ("replay x --from 13.3", "13.3s"),
         ("check", "FILE"),
-        ("bench --profile nope", "default"),
+        ("doctor --profile nope", "default"),
         ("doctor --system nope", "naive"),
-        ("zoo --tree nowhere --zoo nowhere", "nowhere"),
-        ("zoo", "a checkout"),
     ] {
         let ran = run(dir.path(), args);
         assert_eq!(ran.code, Some(2), "{args}: {ran:?}");

@@ -13,10 +13,9 @@ const _: () = {
 };
 const _: () = {
     use raft_sim::cli::args::{
-        Arguments, BenchArgs, CheckArgs, Command, DiffArgs, DigestArgs, DoctorArgs, ExplainArgs,
-        ExportArgs, FuzzArgs, FuzzMore, ImportArgs, MergeArgs, OutputArgs, PlanArgs, ReplayArgs,
-        ReplayMore, RunArgs, SeedArgs, SelftestArgs, ShrinkArgs, SubjectArgs, ViewArgs, ZooArgs,
-        command, more,
+        Arguments, CheckArgs, Command, DiffArgs, DigestArgs, DoctorArgs, ExplainArgs, ExportArgs,
+        FuzzArgs, ImportArgs, MergeArgs, OutputArgs, PlanArgs, ReplayArgs, RunArgs, SeedArgs,
+        SelftestArgs, ShrinkArgs, SubjectArgs, ViewArgs, command,
     };
 };
 const _: () = {

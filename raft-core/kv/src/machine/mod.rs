@@ -29,6 +29,7 @@ use raft_core::rsm::{
     machines::{Item, Kv, KvAnswer, KvCommand, KvQuery, KvRefusal, KvReply},
 };
 
+pub(crate) use self::quota::DEFAULT_QUOTA_BYTES;
 use self::{
     Extended::{Added, Base},
     expiries::Expiries,
@@ -46,8 +47,8 @@ pub use self::{
         Changes, Entry, Event, Found, Gap, Keys, Listing, LockState, Lookup, Operation, Outcome,
         Page, Position, Rejection, Request, Response, Transaction, Usage, usage_query,
     },
+    versions::DeletedVersions,
 };
-pub(crate) use self::{quota::DEFAULT_QUOTA_BYTES, versions::DeletedVersions};
 
 /// A command of any version.
 pub type Command = Extended<KvCommand, Request>;

@@ -11,16 +11,17 @@ const BUCKETS: NonZeroU64 = NonZeroU64::new(4_096).unwrap();
 /// The highest version of any deleted key, by a hash of the key. A record for each key would grow
 /// forever, and would keep the names of deleted keys.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct DeletedVersions(BTreeMap<u64, u64>);
+pub struct DeletedVersions(BTreeMap<u64, u64>);
 
 impl DeletedVersions {
-    pub(crate) fn on_deleted(&mut self, key: &[u8], version: u64) {
+    /// Records that `key` was deleted at `version`.
+    pub fn on_deleted(&mut self, key: &[u8], version: u64) {
         let highest = self.0.entry(shard(key, BUCKETS)).or_default();
         *highest = version.max(*highest);
     }
 
     /// Returns the version with which `key` is created.
-    pub(crate) fn first_version(&self, key: &[u8]) -> u64 {
+    pub fn first_version(&self, key: &[u8]) -> u64 {
         self.0.get(&shard(key, BUCKETS)).map_or(1, |highest| highest.saturating_add(1))
     }
 

@@ -12,7 +12,7 @@ pub struct CheckArgs {
     /// History files from Jepsen, Knossos, Elle, Porcupine or your own test, optionally compressed
     /// with gzip. A directory, such as Jepsen's store, is searched for histories. Use - to read
     /// standard input.
-    #[arg(required_unless_present_any = ["twin", "measure"], value_name = "FILE")]
+    #[arg(required_unless_present = "twin", value_name = "FILE")]
     pub files: Vec<PathBuf>,
     /// Data model to check against, such as cas-register or kv. By default the model is inferred
     /// from the names of the operations.
@@ -60,23 +60,16 @@ pub struct CheckArgs {
     #[arg(long, env = "RAFT_SIM_HTML", value_name = "FILE")]
     pub html: Option<PathBuf>,
     /// Convert one history to this format and print it, instead of checking it.
-    #[arg(long, env = "RAFT_SIM_CONVERT", value_name = "FORMAT", conflicts_with_all = ["html", "explain", "json", "twin", "measure"])]
+    #[arg(long, env = "RAFT_SIM_CONVERT", value_name = "FORMAT", conflicts_with_all = ["html", "explain", "json", "twin"])]
     pub convert: Option<String>,
     /// Test the checker itself: compare its verdicts with a brute-force reference implementation on
     /// N small random histories.
-    #[arg(long, env = "RAFT_SIM_TWIN", value_name = "N", conflicts_with_all = ["files", "measure"])]
+    #[arg(long, env = "RAFT_SIM_TWIN", value_name = "N", conflicts_with = "files")]
     pub twin: Option<u64>,
     /// Number of worker threads for --twin (default: one per CPU core). The results do not depend
     /// on this number.
     #[arg(long, short, env = "RAFT_SIM_JOBS", value_name = "N")]
     pub jobs: Option<usize>,
-    /// Benchmark the checker on generated histories of up to N operations.
-    #[arg(long, env = "RAFT_SIM_MEASURE", value_name = "N", conflicts_with = "files")]
-    pub measure: Option<u64>,
-    /// Write the table from --measure into this Markdown file, replacing the text between the
-    /// marker comments.
-    #[arg(long, env = "RAFT_SIM_WRITE", value_name = "FILE", requires = "measure")]
-    pub write: Option<PathBuf>,
     #[command(flatten)]
     #[allow(missing_docs, reason = "a flattened struct's text would become help text")]
     pub output: OutputArgs,

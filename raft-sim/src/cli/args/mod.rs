@@ -3,30 +3,34 @@
 //! Groups of flags that several commands share are structs of their own, such as `PlanArgs`.
 //! Every flag of a visible command can also be given as `RAFT_SIM_` and its name in capitals.
 
-use std::path::PathBuf;
+use std::{ffi::OsString, path::PathBuf};
 
 use clap::{
-    Arg, ArgMatches, Args, CommandFactory, Parser, Subcommand,
-    builder::{FalseyValueParser, Resettable},
+    Arg, ArgMatches, Args, CommandFactory, Parser, Subcommand, builder::FalseyValueParser,
+    error::ErrorKind,
 };
 
+#[cfg(feature = "check")]
 mod check;
+#[cfg(feature = "lab")]
 mod explore;
+#[cfg(feature = "lab")]
 mod export;
 mod fuzz;
 mod import;
 mod merge;
 mod replay;
-mod run;
 
+#[cfg(feature = "check")]
 pub use check::CheckArgs;
+#[cfg(feature = "lab")]
 pub use explore::ExploreArgs;
+#[cfg(feature = "lab")]
 pub use export::ExportArgs;
-pub use fuzz::{FuzzArgs, FuzzMore};
+pub use fuzz::FuzzArgs;
 pub use import::ImportArgs;
 pub use merge::MergeArgs;
-pub use replay::{ReplayArgs, ReplayMore};
-pub use run::RunMore;
+pub use replay::ReplayArgs;
 
 /// A deterministic fault simulator for Raft. It runs simulated clusters under network, disk and
 /// process faults generated from a seed, and checks safety, liveness and linearizability.
@@ -47,6 +51,7 @@ pub enum Command {
     Fuzz(FuzzArgs),
     /// Visit every state of a small cluster of raft-core nodes, and write a shortest violation as a
     /// script.
+    #[cfg(feature = "lab")]
     Explore(ExploreArgs),
     /// Rerun saved schedules (the inputs of a run) or traces (its events), and report the result.
     Replay(ReplayArgs),
@@ -59,36 +64,34 @@ pub enum Command {
     /// Write an interactive HTML timeline of a run.
     View(ViewArgs),
     /// Convert a run to the format of another tool, or to a regression test.
+    #[cfg(feature = "lab")]
     Export(ExportArgs),
     /// Combine recordings from real servers into one trace, and check the safety rules on it.
     Import(ImportArgs),
     /// Combine the reports of several `fuzz --shard` jobs into one.
     Merge(MergeArgs),
     /// Check histories of client operations for linearizability.
+    #[cfg(feature = "check")]
     Check(CheckArgs),
     /// Measure downtime, latency, availability and messages over many seeds while parameters vary,
     /// and write CSV files and SVG plots.
+    #[cfg(feature = "lab")]
     Measure(super::measure::MeasureArgs),
+    /// Run the classic scenarios and the known incidents on a system, and print a table of results.
+    Scenarios(super::scenarios::ScenariosArgs),
     /// Verify that runs are deterministic on this host, and print version information.
     Doctor(DoctorArgs),
     /// Verify that the simulator detects the bugs planted in its built-in naive Raft.
     Selftest(SelftestArgs),
-    /// Measure simulation speed with no rules, the safety rules, and all rules checked.
-    Bench(BenchArgs),
-    /// Patch known bugs into a copy of the source, and verify that fuzzing finds each bug.
-    Zoo(ZooArgs),
     /// Print the digest of each seed's run, one per line. `doctor --fresh` runs this command in a
     /// child process.
     #[command(hide = true)]
     Digest(DigestArgs),
 }
 
-/// The subcommands that [`Command`] cannot gain, because programs match it exhaustively.
-#[derive(Debug, Subcommand)]
-pub(super) enum LaterCommand {
-    /// Run the classic scenarios and the known incidents on a system, and print a table of results.
-    Scenarios(super::scenarios::ScenariosArgs),
-}
+/// The commands that need a Cargo feature, and that feature.
+const OPTIONAL_COMMANDS: [(&str, &str); 4] =
+    [("check", "check"), ("explore", "lab"), ("export", "lab"), ("measure", "lab")];
 
 /// Flags that select the system under test and the faults to inject.
 #[derive(Clone, Debug, Args)]
@@ -166,6 +169,14 @@ pub struct RunArgs {
     #[command(flatten)]
     #[allow(missing_docs, reason = "a flattened struct's text would become help text")]
     pub output: OutputArgs,
+    /// Run this scenario script and compare its output with the expected output. --seed varies its
+    /// random choices, and --set overrides an argument of its `cluster` command.
+    #[arg(value_name = "SCRIPT", conflicts_with_all = ["profile", "only", "without"])]
+    pub script: Option<PathBuf>,
+    /// Replace the expected output in SCRIPT with the output of raft-core.
+    #[arg(long, env = "RAFT_SIM_BLESS", requires = "script", conflicts_with_all = ["seed", "settings"],
+          value_parser = FalseyValueParser::new())]
+    pub bless: bool,
 }
 
 /// Arguments that select one run, either from a file or from a seed.
@@ -290,47 +301,6 @@ pub struct SelftestArgs {
     pub output: OutputArgs,
 }
 
-/// Arguments of `raft-sim bench`.
-#[derive(Clone, Debug, Args)]
-pub struct BenchArgs {
-    #[command(flatten)]
-    #[allow(missing_docs, reason = "a flattened struct's text would become help text")]
-    pub plan: PlanArgs,
-    /// Number of seeds to run, starting at 0.
-    #[arg(long, env = "RAFT_SIM_RUNS", value_name = "N", default_value_t = 200)]
-    pub runs: u64,
-    #[command(flatten)]
-    #[allow(missing_docs, reason = "a flattened struct's text would become help text")]
-    pub output: OutputArgs,
-}
-
-/// Arguments of `raft-sim zoo`.
-#[derive(Clone, Debug, Args)]
-pub struct ZooArgs {
-    /// Test only the patches whose ID contains this text.
-    #[arg(value_name = "PATCH")]
-    pub patches: Vec<String>,
-    /// Root of the source checkout to copy and patch.
-    #[arg(long, env = "RAFT_SIM_TREE", value_name = "DIR", default_value = ".")]
-    pub tree: PathBuf,
-    /// Directory that contains the patches (default: the zoo directory of the checkout).
-    #[arg(long, env = "RAFT_SIM_ZOO", value_name = "DIR")]
-    pub zoo: Option<PathBuf>,
-    /// Working directory for the copy of the source, its build and the logs. Later invocations
-    /// reuse it.
-    #[arg(long, env = "RAFT_SIM_WORK", value_name = "DIR")]
-    pub work: Option<PathBuf>,
-    /// Only verify that every patch still applies, without building or fuzzing.
-    #[arg(long, env = "RAFT_SIM_DRY_RUN", value_parser = FalseyValueParser::new())]
-    pub dry_run: bool,
-    /// Number of worker threads for fuzzing each patch (default: one per CPU core).
-    #[arg(long, short, env = "RAFT_SIM_JOBS", value_name = "N")]
-    pub jobs: Option<usize>,
-    #[command(flatten)]
-    #[allow(missing_docs, reason = "a flattened struct's text would become help text")]
-    pub output: OutputArgs,
-}
-
 /// Arguments of the hidden command `raft-sim digest`.
 #[derive(Clone, Debug, Args)]
 pub struct DigestArgs {
@@ -346,10 +316,8 @@ pub struct DigestArgs {
 /// outside it.
 #[must_use]
 pub fn command() -> clap::Command {
-    let command = extend(Arguments::command(), LaterCommand::augment_subcommands);
-    let command = command.mut_subcommand("fuzz", with_extra_args::<FuzzMore>);
-    let command = command.mut_subcommand("run", with_extra_args::<RunMore>);
-    let command = command.mut_subcommand("replay", with_extra_args::<ReplayMore>);
+    let left_out = left_out_commands().map(|(name, feature)| placeholder(name, feature));
+    let command = Arguments::command().subcommands(left_out);
 
     command.mut_subcommands(|command| {
         if !takes_system(&command) {
@@ -362,6 +330,30 @@ pub fn command() -> clap::Command {
              with it over stdin and stdout";
         command.arg(program.value_name("COMMAND").conflicts_with("system").help(help))
     })
+}
+
+/// Returns the [`OPTIONAL_COMMANDS`] that this build lacks.
+fn left_out_commands() -> impl Iterator<Item = (&'static str, &'static str)> {
+    OPTIONAL_COMMANDS.into_iter().filter(|(name, _)| !Command::has_subcommand(name))
+}
+
+/// Returns a command that accepts any arguments, so that [`check_built`] can report the real cause.
+fn placeholder(name: &'static str, feature: &str) -> clap::Command {
+    let anything = Arg::new("arguments").num_args(0..).allow_hyphen_values(true).hide(true);
+    clap::Command::new(name)
+        .about(format!("Not in this build; needs the Cargo feature `{feature}`"))
+        .arg(anything.trailing_var_arg(true).value_parser(clap::value_parser!(OsString)))
+}
+
+/// Fails if this build lacks the command that `matches` selects.
+pub(super) fn check_built(matches: &ArgMatches) -> Result<(), clap::Error> {
+    let selected = left_out_commands().find(|(name, _)| matches.subcommand_name() == Some(*name));
+    let Some((name, feature)) = selected else { return Ok(()) };
+
+    let message = format!(
+        "this build has no command `{name}`; rebuild with the feature `{feature}` of raft-sim"
+    );
+    Err(clap::Error::raw(ErrorKind::InvalidSubcommand, message))
 }
 
 /// The id of the argument `--command`.
@@ -387,35 +379,22 @@ pub(super) fn command_line(matches: &ArgMatches) -> Option<String> {
     matches.subcommand()?.1.try_get_one::<String>(PROGRAM).ok().flatten().cloned()
 }
 
-fn with_extra_args<T: Args>(command: clap::Command) -> clap::Command {
-    extend(command, T::augment_args)
-}
-
-/// Applies `augment` but keeps the help text, which it replaces with the doc comment of its type.
-fn extend(command: clap::Command, augment: fn(clap::Command) -> clap::Command) -> clap::Command {
-    let about = command.get_about().cloned();
-    let long = command.get_long_about().cloned();
-    augment(command).about(Resettable::from(about)).long_about(Resettable::from(long))
-}
-
-/// Parses the additional flags `T` of the selected subcommand.
-///
-/// # Errors
-/// Returns clap's error if a value is invalid.
-pub fn more<T: Args>(matches: &ArgMatches) -> Result<T, clap::Error> {
-    match matches.subcommand() {
-        Some((_, subcommand)) => T::from_arg_matches(subcommand),
-        None => T::from_arg_matches(matches),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::command;
+    use super::{command, placeholder};
 
     #[test]
     fn the_definition_is_consistent() {
         command().debug_assert();
+    }
+
+    #[test]
+    fn a_command_that_is_left_out_accepts_any_arguments_and_names_its_feature() {
+        let command = placeholder("measure", "lab");
+        assert!(command.get_about().unwrap().to_string().contains("feature `lab`"));
+        for line in ["measure", "measure --runs 5 -q file", "measure file --out=x"] {
+            command.clone().try_get_matches_from(line.split(' ')).unwrap();
+        }
     }
 
     #[test]

@@ -30,8 +30,9 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A lock that was granted. Dropping it releases the lock in the background.
-pub(crate) struct Lock {
-    pub(crate) token: LogIndex,
+pub struct Lock {
+    /// The fencing token, which increases with each grant.
+    pub token: LogIndex,
     session: Session<Keyspace>,
     key: Watch<Keyspace>,
 }
@@ -48,7 +49,7 @@ impl Lock {
     /// Waits for the lock `name`. Fails if a request, such as opening a session, times out. Returns
     /// `None` once `is_cancelled` is true. The cluster releases the lock of a client that has been
     /// unreachable for `ttl`.
-    pub(crate) fn acquire(
+    pub fn acquire(
         api: &Api,
         name: &[u8],
         ttl: Duration,
@@ -77,7 +78,7 @@ impl Lock {
     }
 
     /// Waits at most `wait`, and returns the reason if the lock is no longer held.
-    pub(crate) fn await_loss(&mut self, wait: Duration) -> Option<String> {
+    pub fn await_loss(&mut self, wait: Duration) -> Option<String> {
         let reason = match block_on(select(self.session.ended(), self.key.next().timeout(wait))) {
             Either::Left(_) => "the session could not be renewed",
             Either::Right((answer, _)) => match answer {

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-pub(crate) use acquire::Lock;
+pub use acquire::Lock;
 use signal_hook::{
     consts::{SIGHUP, TERM_SIGNALS},
     iterator::Signals,

@@ -1,0 +1,158 @@
+//! One interface to a cluster of either system.
+
+use std::path::Path;
+
+use bytes::Bytes;
+use raft_core::rsm::machines::{Kv, KvCommand, KvQuery, KvReply};
+use raft_kv::{children::Children, commands::Trouble};
+use raft_runtime::{ClientConfig, Handle};
+use tempfile::TempDir;
+
+use super::{
+    SERVERS, TIMEOUT,
+    members::{Etcd, EtcdClient},
+};
+
+const VALUE_BYTES: usize = 256;
+
+/// A server program under test.
+#[derive(Clone, Copy)]
+pub(crate) enum System<'a> {
+    Kv(&'a Path),
+    Etcd(&'a Path),
+}
+
+/// A running cluster.
+pub(crate) struct Cluster {
+    servers: Servers,
+    /// Declared last, so that the servers stop before their data is removed.
+    _dir: TempDir,
+}
+
+enum Servers {
+    Kv(Children),
+    Etcd(Etcd),
+}
+
+/// The process of a running server.
+pub(crate) struct Process<'a> {
+    pub(crate) pid: u32,
+    pub(crate) metrics_address: &'a str,
+}
+
+impl Cluster {
+    pub(crate) fn start(system: System<'_>, etcd_flags: &[&str]) -> Result<Self, Trouble> {
+        let dir = tempfile::tempdir()?;
+        let servers = match system {
+            System::Kv(program) => Servers::Kv(start_kv(program, dir.path())?),
+            System::Etcd(program) => Servers::Etcd(Etcd::start(program, dir.path(), etcd_flags)?),
+        };
+        Ok(Self { servers, _dir: dir })
+    }
+
+    /// Waits for a leader, and returns its address.
+    pub(crate) async fn leader(&self) -> Result<String, Trouble> {
+        match &self.servers {
+            Servers::Kv(kv) => {
+                let (leader, _) = kv.connect(TIMEOUT)?;
+                Ok(kv.book[&leader].clone())
+            }
+            Servers::Etcd(etcd) => etcd.leader().await,
+        }
+    }
+
+    pub(crate) async fn connect(&self, address: &str) -> Result<Connection, Trouble> {
+        match &self.servers {
+            Servers::Kv(_) => connect_to_kv(address).await.map(Connection::Kv),
+            Servers::Etcd(_) => EtcdClient::connect(address).await.map(Connection::Etcd),
+        }
+    }
+
+    pub(crate) fn kill(&mut self, address: &str) -> Result<(), Trouble> {
+        match &mut self.servers {
+            Servers::Kv(kv) => {
+                let id = kv.book.keys().copied().find(|id| kv.book[id] == address);
+                kv.kill(id.ok_or("no server has the leader's address")?)?;
+            }
+            Servers::Etcd(etcd) => etcd.kill(address),
+        }
+        Ok(())
+    }
+
+    pub(crate) fn processes(&self) -> Vec<Process<'_>> {
+        match &self.servers {
+            Servers::Kv(kv) => kv
+                .running
+                .iter()
+                .map(|(id, child)| Process { pid: child.id(), metrics_address: &kv.book[id] })
+                .collect(),
+            Servers::Etcd(etcd) => etcd
+                .members
+                .iter()
+                .map(|member| Process {
+                    pid: member.process.id(),
+                    metrics_address: &member.address,
+                })
+                .collect(),
+        }
+    }
+
+    /// Returns the name of the metric that counts syncs.
+    pub(crate) const fn syncs_metric(&self) -> &'static str {
+        match &self.servers {
+            Servers::Kv(_) => "kv_batches",
+            Servers::Etcd(_) => "etcd_disk_wal_fsync_duration_seconds_count",
+        }
+    }
+}
+
+fn start_kv(program: &Path, dir: &Path) -> Result<Children, Trouble> {
+    let mut servers = Children::new(program.into(), dir, SERVERS as u64)?;
+    let book = servers.book.clone();
+    for id in book.keys() {
+        servers
+            .start(*id, &book, &["--new"])
+            .map_err(|error| format!("cannot start {}: {error}", program.display()))?;
+    }
+    Ok(servers)
+}
+
+async fn connect_to_kv(address: &str) -> Result<Handle<Kv>, Trouble> {
+    // The client shares this program's thread, as the client of etcd does.
+    let executor = tokio::runtime::Handle::current();
+    let config = ClientConfig::new([address]).cluster("kv").executor(executor);
+
+    let kv: Handle<Kv> = raft_runtime::connect_with(config)?;
+    kv.connected().await?;
+    Ok(kv)
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Operation {
+    Write,
+    Read,
+}
+
+/// A connection that several callers share.
+#[derive(Clone)]
+pub(crate) enum Connection {
+    Kv(Handle<Kv>),
+    Etcd(EtcdClient),
+}
+
+impl Connection {
+    /// Writes or reads a key, and returns whether the request succeeded.
+    pub(crate) async fn request(&self, operation: Operation, key: u64) -> bool {
+        let key = format!("{key:08}");
+        let value = Bytes::from_static(&[b'x'; VALUE_BYTES]);
+
+        match (self, operation) {
+            (Self::Kv(kv), Operation::Write) => {
+                matches!(kv.write(KvCommand::put(key, value)).await, Ok(KvReply::Done(_)))
+            }
+            (Self::Kv(kv), Operation::Read) => kv.read(KvQuery::get(key)).await.is_ok(),
+            (Self::Etcd(etcd), Operation::Write) => etcd.put(&key, &value).await.is_ok(),
+            (Self::Etcd(etcd), Operation::Read) => etcd.read(&key).await.is_ok(),
+        }
+    }
+}
