@@ -89,7 +89,12 @@ fn garbage_closes_its_connection_and_is_counted() {
 fn a_client_or_a_peer_of_a_release_before_0_2_0_is_rejected_with_the_next_step() {
     let (_server, address) = single(Config::new());
 
-    for handshake in [None, Some(NodeId(9))].into_iter().flat_map(unsupported_handshakes) {
+    let [plain, outdated] = unsupported_handshakes(None);
+    let mut reply = [0; PREFACE.len() + 1];
+    send(&address, &plain).read_exact(&mut reply).unwrap();
+    assert_eq!(reply.last(), Some(&HELLO_FRAME), "a client needs no extension");
+
+    for handshake in [outdated].into_iter().chain(unsupported_handshakes(Some(NodeId(9)))) {
         let mut reply = Vec::new();
         send(&address, &handshake).read_to_end(&mut reply).unwrap();
         let reply = String::from_utf8_lossy(&reply);
