@@ -13,7 +13,7 @@ use raft_core::{
 use raft_runtime::{Config, Handle, NodeId, connect, engine};
 
 use super::{metric, put, start};
-use crate::harness::{LONG_TIMEOUT, wait_until};
+use crate::harness::{LONG_TIMEOUT, bind, wait_until};
 
 const PREFACE: &[u8] = b"raft-kv1";
 const HELLO_FRAME: u8 = 0;
