@@ -5,7 +5,7 @@
 
 use std::fmt::Write;
 
-use raft_core::{NodeId, driver::Figure};
+use raft_core::{NodeId, server::Figure};
 
 const SECOND_NS: u64 = 1_000_000_000;
 /// The upper bounds of a histogram's buckets are this time and its doubles, up to 16.384 s.
