@@ -21,7 +21,7 @@ use crate::{
         trial::{self, Ended, Failure},
         watched::{self, WatchedRun},
     },
-    oracle::OracleId,
+    oracle::Rule,
     outcome::{RunOptions, RunOutcome, Verdict},
     schedule::{Schedule, axes::AxisChoice, plan::Plan, swarm},
     story::{self, lines},
@@ -78,7 +78,7 @@ pub fn fuzz(recipe: &Recipe, seeds: Range<u64>) {
     check_schedules(&recipe.system, seeds, |seed| recipe.schedule(seed).into_iter().collect());
 }
 
-/// Replays `schedule`, the contents of a `schedule.json` file, on `system`. The oracles listed in
+/// Replays `schedule`, the contents of a `schedule.json` file, on `system`. The rules listed in
 /// `without` are disabled.
 ///
 /// # Panics
@@ -87,7 +87,7 @@ pub fn fuzz(recipe: &Recipe, seeds: Range<u64>) {
 /// a `format` header also causes a panic if it has an unknown name, or lists a fault that is never
 /// injected.
 #[track_caller]
-pub fn replay(system: &System, schedule: &str, without: &[OracleId]) {
+pub fn replay(system: &System, schedule: &str, without: &[Rule]) {
     let bytes = schedule.as_bytes();
     let schedule = match read_schedule(bytes) {
         Ok(schedule) => schedule,
@@ -244,7 +244,7 @@ fn summary(outcome: &RunOutcome) -> String {
     match &outcome.verdict {
         Verdict::Clean => "clean".to_owned(),
         Verdict::Excused(why) => format!("excused: {why}"),
-        Verdict::Violation(broken) => format!("{} broken at event {}", broken.rule(), broken.event),
+        Verdict::Violation(broken) => format!("{} broken at event {}", broken.rule, broken.event),
         Verdict::Panic { message, node, event, .. } => {
             format!("n{node} panicked or hung at event {event}: {message}")
         }

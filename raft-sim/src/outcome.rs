@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::oracle::OracleLevel;
 use crate::{
-    oracle::{OracleId, Violation, coverage::Point},
+    oracle::{Rule, Violation, coverage::Point},
     schedule::{Schedule, plan::AxisId},
     units::Ns,
 };
@@ -90,7 +90,7 @@ pub struct RunStats {
     /// The statistics for each kind of fault, in the order of
     /// [`crate::schedule::plan::AxisId::ALL`].
     pub axes: Vec<AxisCount>,
-    /// The number of checks that each oracle performed, in the order of [`OracleId::ALL`].
+    /// The number of checks in each group of rules, in the order of [`Rule::GROUPS`].
     pub checks: Vec<u64>,
     /// The number of times each coverage point was hit, in the order of [`Point::ALL`].
     pub marks: Vec<u64>,
@@ -118,7 +118,7 @@ impl RunStats {
             unknown_ops: 0,
             virtual_ns: 0,
             axes: vec![AxisCount::default(); AxisId::ALL.len()],
-            checks: vec![0; OracleId::ALL.len()],
+            checks: vec![0; Rule::GROUPS.len()],
             marks: vec![0; Point::ALL.len()],
             lin: LinHow::Skipped,
         }
@@ -197,8 +197,8 @@ pub struct RunOutcome {
 /// Options that control what a run checks and records.
 #[derive(Clone, Debug)]
 pub struct RunOptions {
-    /// The oracles to disable.
-    pub without: Vec<OracleId>,
+    /// The rules to disable. A rule after which a group is named disables that group.
+    pub without: Vec<Rule>,
     /// Whether to record every exceptional message and disk outcome, such as a drop or a stall, in
     /// [`RunOutcome::materialised`].
     pub materialise: bool,

@@ -7,7 +7,6 @@
 use crate::{
     digest::unhex,
     outcome::{RunOptions, RunOutcome},
-    schedule::Schedule,
     system::System,
     trace::{
         diff::{Divergence, lines_divergence},
@@ -66,12 +65,6 @@ impl core::fmt::Display for ReplayError {
 }
 
 impl std::error::Error for ReplayError {}
-
-/// Runs `schedule` on `system`.
-#[must_use]
-pub fn replay_schedule(system: &System, schedule: &Schedule, options: &RunOptions) -> RunOutcome {
-    system.run(schedule, options)
-}
 
 /// Runs the schedule in the header of `trace` on `system`, and compares the run with the trace
 /// event by event.

@@ -62,9 +62,9 @@ pub struct System {
     ignored: RuleSet,
 }
 
-/// A function that executes a schedule without checking the given rules.
+/// A function that executes a schedule.
 #[cfg(feature = "runtime")]
-pub(crate) type Run = fn(&Schedule, &RunOptions, RuleSet) -> RunOutcome;
+pub(crate) type Run = fn(&Schedule, &RunOptions) -> RunOutcome;
 
 /// The code that executes the schedules of a system.
 #[derive(Clone, Copy, Debug)]
@@ -170,20 +170,19 @@ impl System {
         Self { constructor: Some(constructor), ..self }
     }
 
-    /// The rules that were disabled with [`System::without_rules`].
-    pub(crate) const fn disabled_rules(&self) -> RuleSet {
-        self.ignored
+    /// Returns the rules that a run of this system with `options` does not check.
+    pub(crate) fn disabled_rules(&self, options: &RunOptions) -> Vec<Rule> {
+        self.ignored.with(&options.without).iter().collect()
     }
 
-    /// The flags that disable the same oracles and rules as a run with `options`.
+    /// Returns the flags that disable the same rules as a run with `options`.
     pub(crate) fn disabling_flags(&self, options: &RunOptions) -> String {
-        self.disabled_ids(options).iter().map(|id| format!(" --without-oracle {id}")).collect()
+        Rule::disabling_flags(&self.disabled_rules(options))
     }
 
-    /// The ids of the oracles in `options.without`, and of the rules that this system ignores.
+    /// Returns the ids of the [disabled rules](Self::disabled_rules).
     pub(crate) fn disabled_ids(&self, options: &RunOptions) -> Vec<&'static str> {
-        let oracles = options.without.iter().map(|oracle| oracle.name());
-        oracles.chain(self.ignored.iter().map(Rule::id)).collect()
+        self.disabled_rules(options).into_iter().map(Rule::id).collect()
     }
 
     /// Returns a copy of this system that records the command line and version of its child
@@ -248,14 +247,14 @@ impl System {
             return support::reject(support::NO_BARE_NODES);
         }
 
+        let options = &RunOptions { without: self.disabled_rules(options), ..options.clone() };
+
         // Unwinding is safe because only the outcome outlives the run, so no inconsistent state can
         // be observed.
         let run = || match self.executor {
-            Executor::World(family) => {
-                run_kind(schedule, options, family, self.kind(), self.ignored, timeline)
-            }
+            Executor::World(family) => run_kind(schedule, options, family, self.kind(), timeline),
             #[cfg(feature = "runtime")]
-            Executor::Runtime(run) => run(schedule, options, self.ignored),
+            Executor::Runtime(run) => run(schedule, options),
         };
         let caught = catch_unwind(AssertUnwindSafe(run));
         caught.unwrap_or_else(|payload| cut_short(&place(), panic_text(payload.as_ref())))

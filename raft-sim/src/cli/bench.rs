@@ -41,7 +41,7 @@ struct Measurement {
 /// Fails if an argument is invalid or stdout cannot be written.
 pub(super) fn run(systems: &[System], args: &BenchArgs) -> Result<Exit, CliError> {
     let recipe = resolve::recipe(systems, &args.plan, None, 0)?;
-    let without = resolve::whole_oracles(&args.plan.without_oracle)?;
+    let without = resolve::rules(&args.plan.without_oracle)?;
     let levels =
         [("none", OracleLevel::None), ("safety", OracleLevel::Safety), ("all", OracleLevel::All)];
 

@@ -35,7 +35,7 @@ pub(super) fn run(systems: &[System], args: &ReplayArgs, event: u64) -> Result<E
         });
     };
 
-    let without = resolve::whole_oracles(&args.without_oracle)?;
+    let without = resolve::rules(&args.without_oracle)?;
     let subject = subject::stored(systems, file, args.system.as_deref(), without)?;
     let Subject { system, schedule, options, name } = &subject;
 

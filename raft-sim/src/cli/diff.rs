@@ -167,6 +167,6 @@ fn read(
         return Ok(*trace);
     }
 
-    let without = resolve::whole_oracles(&args.without_oracle)?;
+    let without = resolve::rules(&args.without_oracle)?;
     Ok(super::explain::traced(&subject::stored(systems, path, system, without)?))
 }

@@ -15,7 +15,7 @@ use crate::{
         print, resolve,
     },
     fuzz::{divergence, guard, recipe::Recipe},
-    oracle::OracleId,
+    oracle::Rule,
     outcome::{RunOptions, Verdict},
     random::{
         prf::{Prf, RunKey},
@@ -151,10 +151,7 @@ pub(super) fn digests(systems: &[System], args: &DigestArgs) -> Result<Exit, Cli
 }
 
 fn run_options(args: &PlanArgs) -> Result<RunOptions, CliError> {
-    Ok(RunOptions {
-        without: resolve::whole_oracles(&args.without_oracle)?,
-        ..RunOptions::default()
-    })
+    Ok(RunOptions { without: resolve::rules(&args.without_oracle)?, ..RunOptions::default() })
 }
 
 fn hash(words: &[u64]) -> Option<u64> {
@@ -198,9 +195,7 @@ fn run_twice(
 fn impurity(system: &System, schedule: &Schedule, options: &RunOptions) -> Option<String> {
     let options = RunOptions { shadow_one_in: 1, ..options.clone() };
     match guard::run(system, schedule, &options).ok()?.verdict {
-        Verdict::Violation(violation) if violation.oracle == OracleId::Pure => {
-            Some(violation.reason)
-        }
+        Verdict::Violation(violation) if violation.rule == Rule::Pure => Some(violation.reason),
         _ => None,
     }
 }

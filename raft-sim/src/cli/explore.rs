@@ -210,14 +210,11 @@ fn replay_flags(core: &System, found: &Counterexample) -> Option<String> {
     let schedule = script::alone(&found.script, &scenario, core);
     let mut earlier: Vec<Rule> = Vec::new();
     loop {
-        let (whole, single): (Vec<Rule>, Vec<Rule>) =
-            earlier.iter().partition(|rule| rule.is_oracle());
-        let without = whole.into_iter().map(Rule::oracle).collect();
-        let options = RunOptions { without, ..RunOptions::default() };
-        match watched::execute(&core.without_rules(&single), &schedule, &options).outcome.verdict {
-            Verdict::Violation(violation) if violation.rule().id() == found.violation.rule => break,
-            Verdict::Violation(violation) if !earlier.contains(&violation.rule()) => {
-                earlier.push(violation.rule())
+        let options = RunOptions { without: earlier.clone(), ..RunOptions::default() };
+        match watched::execute(core, &schedule, &options).outcome.verdict {
+            Verdict::Violation(violation) if violation.rule.id() == found.violation.rule => break,
+            Verdict::Violation(violation) if !earlier.contains(&violation.rule) => {
+                earlier.push(violation.rule)
             }
             Verdict::Panic { .. } if found.violation.rule == PANIC_RULE => break,
             _ => return None,

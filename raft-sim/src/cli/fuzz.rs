@@ -152,7 +152,7 @@ fn campaign_of(
         count,
         jobs: resolve::jobs(args.jobs)?,
         options: RunOptions {
-            without: resolve::whole_oracles(&args.plan.without_oracle)?,
+            without: resolve::rules(&args.plan.without_oracle)?,
             ..RunOptions::default()
         },
         max_findings: if args.fail_fast { 1 } else { args.max_findings.max(1) },
@@ -190,7 +190,7 @@ pub(super) fn print_reports(
     details: bool,
     output_errors: &mut OutputErrors,
 ) {
-    for warning in account.result.findings.known_warnings() {
+    for warning in account.result.findings.known().warnings() {
         print::note(&format!("warning: {warning}"));
     }
     if account.result.summary.lacks_intended_faults() {
@@ -293,7 +293,7 @@ impl Watch for Reporter<'_> {
     }
 
     fn found(&mut self, finding: &Finding) {
-        self.print(&finding.announcement(&self.program, self.subject.disabled_rules()));
+        self.print(&finding.announcement(&self.program));
     }
 
     fn shrinking(&mut self, so_far: &crate::fuzz::shrink::Shrunk) {

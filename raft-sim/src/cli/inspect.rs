@@ -38,7 +38,7 @@ pub(super) fn run(
     };
 
     let from = more.from.as_deref().map(|text| resolve::duration_of("--from", text)).transpose()?;
-    let without = resolve::whole_oracles(&args.without_oracle)?;
+    let without = resolve::rules(&args.without_oracle)?;
     let mut subject = subject::stored(systems, file, args.system.as_deref(), without)?;
 
     let nodes = u64::from(subject.schedule.plan.nodes());

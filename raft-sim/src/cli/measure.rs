@@ -173,7 +173,7 @@ fn prepare(systems: &[System], args: &MeasureArgs) -> Result<(Sweep, Window), Cl
     let system = resolve::system(systems, args.system.as_deref().or(base.system()))?;
     let fixed: Vec<_> =
         args.settings.iter().map(|text| resolve::setting(text)).collect::<Result<_, _>>()?;
-    let without = resolve::whole_oracles(&args.without_oracle)?;
+    let without = resolve::rules(&args.without_oracle)?;
     let options = RunOptions { without, ..RunOptions::default() };
     let sweep = Sweep::new(base, systems, system, &fixed, args.sweep.clone(), options)?;
 

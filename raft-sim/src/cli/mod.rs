@@ -111,8 +111,6 @@ fn parse_and_run(mut systems: Vec<System>) -> Result<Exit, clap::Error> {
         matches = args::command_with_default_system(systems[0].name).try_get_matches()?;
     }
 
-    disable_rules(&mut systems, &matches);
-
     let handles_signals = matches!(matches.subcommand_name(), Some("fuzz" | "replay" | "shrink"));
     if args::command_line(&matches).is_some() && !handles_signals {
         interrupt::exit_on_first_signal();
@@ -168,17 +166,6 @@ fn dispatch(
         Command::Zoo(args) => zoo::run(args),
         Command::Digest(args) => doctor::digests(systems, args),
     })
-}
-
-/// Disables the rules that `--without-oracle` names individually, in every system.
-fn disable_rules(systems: &mut [System], matches: &ArgMatches) {
-    let flag = matches
-        .subcommand()
-        .and_then(|(_, subcommand)| subcommand.try_get_many::<String>("without_oracle").ok()?);
-    let rules = resolve::single_rules(flag.into_iter().flatten().map(String::as_str));
-    for system in systems {
-        *system = system.without_rules(&rules);
-    }
 }
 
 /// Returns the name by which this program was invoked, for use in suggested commands.

@@ -27,7 +27,7 @@ use crate::{
         trial,
         watched::{self, WatchedRun},
     },
-    oracle::OracleId,
+    oracle::Rule,
     outcome::{RunOptions, RunOutcome, Verdict},
     replay::{ReplayError, compare},
     schedule::{Exception, Fault, Schedule},
@@ -74,7 +74,7 @@ pub(super) fn run(systems: &[System], args: &ReplayArgs) -> Result<Exit, CliErro
         return Ok(exit);
     }
 
-    let without = resolve::whole_oracles(&args.without_oracle)?;
+    let without = resolve::rules(&args.without_oracle)?;
     let interrupt = Interrupt::listen();
     let mut files = Vec::new();
     let mut exit = Exit::Clean;
@@ -216,7 +216,7 @@ fn is_replayable(path: &Path) -> bool {
 fn replay(
     systems: &[System],
     args: &ReplayArgs,
-    without: &[OracleId],
+    without: &[Rule],
     path: &Path,
 ) -> Result<ReplayResult, CliError> {
     let malformed = |why: String| CliError::Malformed { path: path.to_path_buf(), why };
@@ -235,11 +235,7 @@ fn replay(
         .schedule
         .clone()
         .ok_or_else(|| malformed(ReplayError::NoSchedule.to_string()))?;
-    let mut options = subject::flags(&trace);
-    options.without.extend(without);
-    let mut replay = Replay::new(systems, args, schedule, options)?;
-    replay.system = replay.system.without_rules(&subject::disabled_rules(&trace));
-    replay.trace(path, &trace)
+    Replay::new(systems, args, schedule, subject::options_of(&trace, without))?.trace(path, &trace)
 }
 
 struct Replay<'a> {

@@ -18,7 +18,7 @@ use std::thread;
 use crate::{
     cli::{args::SeedArgs, error::CliError, print},
     fuzz::recipe::{Setting, nanoseconds},
-    oracle::{OracleId, Rule},
+    oracle::Rule,
     random::token::{self, SeedArgument},
     schedule::swarm,
     system::System,
@@ -231,29 +231,9 @@ pub(super) fn check_profile(name: &str) -> Result<(), CliError> {
     find_by_names("profile", &[name.to_owned()], &known, |name| name).map(drop)
 }
 
-/// Returns the oracle for each name in `ids`. The id of a rule that is only a part of an oracle is
-/// not accepted.
-///
-/// # Errors
-/// Fails on an unknown name. The message lists the valid names.
-pub fn oracles(ids: &[String]) -> Result<Vec<OracleId>, CliError> {
-    find_by_names("rule", ids, OracleId::ALL, OracleId::name)
-}
-
-/// Resolves `--without-oracle`: checks that all `ids` name rules, and returns those that name a
-/// whole oracle. The others are disabled in the system; see [`single_rules`].
-pub(super) fn whole_oracles(ids: &[String]) -> Result<Vec<OracleId>, CliError> {
-    Ok(rules(ids)?.into_iter().filter(|rule| rule.is_oracle()).map(Rule::oracle).collect())
-}
-
 /// Returns the rules that `ids` name, or an error that lists all ids.
 pub(super) fn rules(ids: &[String]) -> Result<Vec<Rule>, CliError> {
     find_by_names("rule", ids, Rule::ALL, Rule::id)
-}
-
-/// Returns the rules among `ids` that are only a part of an oracle.
-pub(super) fn single_rules<'a>(ids: impl Iterator<Item = &'a str>) -> Vec<Rule> {
-    ids.filter_map(Rule::from_id).filter(|rule| !rule.is_oracle()).collect()
 }
 
 pub(super) fn setting(text: &str) -> Result<Setting, CliError> {
@@ -288,8 +268,8 @@ fn find_by_names<T: Copy>(
 
 #[cfg(test)]
 mod tests {
-    use super::{Seeds, duration_ms, jobs, oracles, range, seed, seeds};
-    use crate::{cli::args::SeedArgs, oracle::OracleId};
+    use super::{Seeds, duration_ms, jobs, range, rules, seed, seeds};
+    use crate::{cli::args::SeedArgs, oracle::Rule};
 
     fn args() -> SeedArgs {
         SeedArgs { seed: None, seeds: None, runs: None, time: None }
@@ -331,9 +311,9 @@ mod tests {
         assert!(message(seed(Some("lucky")).unwrap_err()).contains("a hex number with 0x"));
         assert!(message(duration_ms("10").unwrap_err()).contains("90s"));
         assert!(message(jobs(Some(0)).unwrap_err()).contains("1 or more"));
-        assert!(message(oracles(&["nope".into()]).unwrap_err()).contains("election-safety"));
+        assert!(message(rules(&["nope".into()]).unwrap_err()).contains("election-safety"));
         let too_far = SeedArgs { seed: Some(u64::MAX.to_string()), runs: Some(1), ..args() };
         assert!(message(seeds(&too_far).unwrap_err()).contains("a sum that fits in 64 bits"));
-        assert_eq!(oracles(&["live".into()]).unwrap(), [OracleId::Live]);
+        assert_eq!(rules(&["live".into()]).unwrap(), [Rule::Live]);
     }
 }

@@ -65,7 +65,7 @@ pub(super) fn simulate(
     }
 
     let options = RunOptions {
-        without: resolve::whole_oracles(&args.plan.without_oracle)?,
+        without: resolve::rules(&args.plan.without_oracle)?,
         trace: true,
         materialise: true,
         ..RunOptions::default()

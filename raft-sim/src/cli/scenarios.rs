@@ -89,7 +89,7 @@ impl Row {
 pub(super) fn run(systems: &[System], args: &ScenariosArgs) -> Result<Exit, CliError> {
     let system = resolve::system(systems, args.system.as_deref())?;
     let overrides = script::overrides(args.seed.as_deref(), &args.settings)?;
-    let without = resolve::whole_oracles(&args.without_oracle)?;
+    let without = resolve::rules(&args.without_oracle)?;
     let options = RunOptions { without, trace: true, materialise: true, ..RunOptions::default() };
 
     check_arguments(&overrides, &system)?;

@@ -22,7 +22,7 @@ use crate::{
     },
     fuzz::{guard, pool, recipe::Recipe},
     naive::{Bug, systems},
-    oracle::{OracleId, Rule},
+    oracle::Rule,
     outcome::{RunOptions, Verdict},
     schedule::axes::AxisChoice,
     system::System,
@@ -35,8 +35,9 @@ const OTHER_RULE_SEEDS: u64 = 64;
 /// The self-test result for one planted bug.
 struct Detection {
     bug: Bug,
-    oracle: OracleId,
-    /// The rule of that oracle that was broken, once the bug is found.
+    /// The group of rules that should catch the bug.
+    oracle: Rule,
+    /// The rule of that group that was broken, once the bug is found.
     rule: Rule,
     /// The first seed in which the intended oracle reported the failure.
     seed: Option<u64>,
@@ -102,15 +103,15 @@ fn report(
     watch: Stopwatch,
 ) -> Result<Exit, CliError> {
     let failed = all.iter().filter(|detection| !detection.passed()).count();
-    let never_violated: Vec<&str> = OracleId::ALL
+    let never_violated: Vec<&str> = Rule::GROUPS
         .iter()
         // The later oracles check guarantees that the naive Raft does not make. The bug zoo tests
         // those.
-        .filter(|id| **id < OracleId::Healthy)
+        .filter(|id| **id < Rule::Healthy)
         .filter(|id| {
             args.bugs.is_empty() && !all.iter().any(|bug| bug.oracle == **id && bug.passed())
         })
-        .map(|id| id.name())
+        .map(|id| id.id())
         .collect();
 
     let exit = if all.is_empty() {
@@ -170,11 +171,11 @@ struct BugSearch {
 }
 
 impl BugSearch {
-    fn detect(&mut self, bug: Bug, system: &System, oracle: OracleId, seeds: u64) -> Detection {
+    fn detect(&mut self, bug: Bug, system: &System, oracle: Rule, seeds: u64) -> Detection {
         let mut detection = Detection {
             bug,
             oracle,
-            rule: Rule::of(oracle),
+            rule: oracle,
             seed: None,
             before: BTreeMap::new(),
             fallback_rule: None,
@@ -183,7 +184,7 @@ impl BugSearch {
         };
 
         self.for_each_failure(system, &[], 0..seeds, |seed, name| {
-            if let Some(rule) = Rule::from_id(name).filter(|rule| rule.oracle() == oracle) {
+            if let Some(rule) = Rule::from_id(name).filter(|rule| rule.group() == oracle) {
                 detection.rule = rule;
                 detection.seed = Some(seed);
                 return ControlFlow::Break(());
@@ -225,7 +226,7 @@ impl BugSearch {
     fn for_each_failure(
         &self,
         system: &System,
-        without: &[OracleId],
+        without: &[Rule],
         seeds: core::ops::Range<u64>,
         mut take: impl FnMut(u64, &'static str) -> ControlFlow<()>,
     ) {
@@ -250,7 +251,7 @@ fn first_violation(recipe: &Recipe, options: &RunOptions, seed: u64) -> Option<&
     match guard::run(&recipe.system, &schedule, options) {
         Ok(outcome) => match outcome.verdict {
             Verdict::Clean | Verdict::Excused(_) | Verdict::Inconclusive(_) => None,
-            Verdict::Violation(violation) => Some(violation.rule().id()),
+            Verdict::Violation(violation) => Some(violation.rule.id()),
             Verdict::Internal(_) => Some("internal"),
             Verdict::Panic { .. } => Some("panic"),
         },
@@ -296,13 +297,13 @@ fn describe(detection: &Detection) -> String {
 fn to_json(detection: &Detection) -> Value {
     json!({
         "bug": detection.bug.system(),
-        "oracle": detection.oracle.name(),
+        "oracle": detection.oracle.id(),
         "rule": detection.rule.id(),
         "seed": detection.seed,
         "seeds_needed": detection.seed.map(|seed| seed + 1),
         "before": detection.before.iter().map(|(name, runs)| (*name, *runs)).collect::<Value>(),
         "other": detection.fallback_rule.map(|(name, seed)| {
-            let oracle = Rule::from_id(name).map_or(name, |rule| rule.oracle().name());
+            let oracle = Rule::from_id(name).map_or(name, |rule| rule.group().id());
             json!({ "oracle": oracle, "rule": name, "seed": seed })
         }),
         "unclean_without_bug": detection.clean_run_failure,

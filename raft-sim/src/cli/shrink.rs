@@ -119,7 +119,7 @@ fn shrink(
     if args.output.json {
         let mut value = shrunk.to_json();
         value["fingerprint"] = fingerprint.to_string().into();
-        value["oracle"] = cause.name().into();
+        value["oracle"] = cause.group_id().into();
         value["rule"] = cause.rule_id(&reason).into();
         value["schedule"] = saved.into();
         print::result(&format!("{value:#}"))?;

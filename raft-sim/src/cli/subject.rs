@@ -14,7 +14,7 @@ use crate::{
         print, resolve,
     },
     files,
-    oracle::{OracleId, Rule},
+    oracle::Rule,
     outcome::RunOptions,
     replay::ReplayError,
     schedule::Schedule,
@@ -103,29 +103,21 @@ pub(super) fn warn_of_misspellings(path: &Path, schedule: &Schedule) {
     }
 }
 
-/// Returns the run options with which `trace` was recorded.
-pub(super) fn flags(trace: &Trace) -> RunOptions {
+/// Returns the options that repeat the run of `trace`, with the rules in `without` disabled as well.
+pub(super) fn options_of(trace: &Trace, without: &[Rule]) -> RunOptions {
     let flags = &trace.header.flags;
-    let names: Vec<&str> = disabled_ids(trace).collect();
+    let ids = flags.get("without").and_then(Value::as_array).into_iter().flatten();
+    let disabled: Vec<Rule> = ids.filter_map(|id| Rule::from_id(id.as_str()?)).collect();
+
     let default = RunOptions::default();
     RunOptions {
-        without: OracleId::ALL.iter().copied().filter(|id| names.contains(&id.name())).collect(),
+        without: [&disabled, trace.later_rules(), without].concat(),
         shadow_one_in: flags
             .get("shadow_one_in")
             .and_then(Value::as_u64)
             .unwrap_or(default.shadow_one_in),
         ..default
     }
-}
-
-/// The rules that were disabled individually, or did not exist, when `trace` was recorded.
-pub(super) fn disabled_rules(trace: &Trace) -> Vec<Rule> {
-    [&resolve::single_rules(disabled_ids(trace)), trace.later_rules()].concat()
-}
-
-fn disabled_ids(trace: &Trace) -> impl Iterator<Item = &str> {
-    let ids = trace.header.flags.get("without").and_then(Value::as_array);
-    ids.into_iter().flatten().filter_map(Value::as_str)
 }
 
 /// The system, schedule and options needed to execute a run.
@@ -147,7 +139,7 @@ pub(super) fn find(
     args: &SubjectArgs,
     plan: &PlanArgs,
 ) -> Result<Subject, CliError> {
-    let without = resolve::whole_oracles(&plan.without_oracle)?;
+    let without = resolve::rules(&plan.without_oracle)?;
     let Some(path) = &args.file else {
         let seed = resolve::seed(args.seed.as_deref())?;
         let recipe = resolve::recipe(systems, plan, seed.profile.as_deref(), seed.number)?;
@@ -183,12 +175,11 @@ pub(super) fn stored(
     systems: &[System],
     path: &Path,
     system: Option<&str>,
-    without: Vec<OracleId>,
+    without: Vec<Rule>,
 ) -> Result<Subject, CliError> {
     let path = if path.is_dir() { only_run_in(path)? } else { path.to_path_buf() };
-    let StoredRun { schedule, options, disabled } = load(&path, without)?;
-    let system = resolve::system(systems, Some(system.unwrap_or(&schedule.system)))?
-        .without_rules(&disabled);
+    let (schedule, options) = load(&path, without)?;
+    let system = resolve::system(systems, Some(system.unwrap_or(&schedule.system)))?;
     Ok(Subject { system, schedule, options, name: path.display().to_string() })
 }
 
@@ -240,30 +231,20 @@ fn describe_finding(run: &Path) -> String {
     words::printable(&format!("\n  {}{broken}", run.display()))
 }
 
-/// A schedule from a file, with the settings that repeat its run.
-struct StoredRun {
-    schedule: Schedule,
-    options: RunOptions,
-    /// The rules to disable individually.
-    disabled: Vec<Rule>,
-}
-
-fn load(path: &Path, without: Vec<OracleId>) -> Result<StoredRun, CliError> {
+/// Returns the schedule in the file at `path`, with the options that repeat its run.
+fn load(path: &Path, without: Vec<Rule>) -> Result<(Schedule, RunOptions), CliError> {
     match read(path)? {
         RunFile::Schedule(schedule, _) => {
             warn_of_misspellings(path, &schedule);
-            let options = RunOptions { without, ..RunOptions::default() };
-            Ok(StoredRun { schedule: *schedule, options, disabled: Vec::new() })
+            Ok((*schedule, RunOptions { without, ..RunOptions::default() }))
         }
         RunFile::Trace(trace) => {
-            let mut options = flags(&trace);
-            options.without.extend(without);
-            let disabled = disabled_rules(&trace);
+            let options = options_of(&trace, &without);
             let schedule = trace.header.schedule.ok_or_else(|| CliError::Malformed {
                 path: path.to_path_buf(),
                 why: ReplayError::NoSchedule.to_string(),
             })?;
-            Ok(StoredRun { schedule, options, disabled })
+            Ok((schedule, options))
         }
     }
 }

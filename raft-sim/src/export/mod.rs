@@ -18,7 +18,7 @@ mod script;
 mod shiviz;
 
 use crate::{
-    oracle::OracleId, outcome::RunOutcome, schedule::Schedule, system::System, trace::record::Trace,
+    oracle::Rule, outcome::RunOutcome, schedule::Schedule, system::System, trace::record::Trace,
 };
 
 /// An export format.
@@ -82,7 +82,7 @@ pub struct Run<'a> {
     /// The schedule that was run.
     pub schedule: &'a Schedule,
     /// The oracles that were disabled.
-    pub without: &'a [OracleId],
+    pub without: &'a [Rule],
     /// The outcome, which must include a trace.
     pub outcome: &'a RunOutcome,
 }

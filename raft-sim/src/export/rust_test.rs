@@ -16,7 +16,7 @@ pub(super) fn test(run: &Run<'_>) -> String {
         .map(|line| format!("// {line}").trim_end().to_owned() + "\n")
         .collect();
 
-    let without: Vec<String> = without.iter().map(|id| format!("OracleId::{id:?}")).collect();
+    let without: Vec<String> = without.iter().map(|id| format!("Rule::{id:?}")).collect();
     let json = ascii(&schedule_value(schedule).to_string());
     // Use more `#` signs than any run of them in the JSON, so that the raw string cannot end early.
     let hashes = "#".repeat(1 + longest_run(&json, '#'));
@@ -27,9 +27,9 @@ pub(super) fn test(run: &Run<'_>) -> String {
 // the bug is fixed.
 //
 {comment}
-#![allow(unused_imports, reason = \"OracleId is only needed to disable rules\")]
+#![allow(unused_imports, reason = \"Rule is only needed to disable rules\")]
 
-use raft_sim::{{check, oracle::OracleId, system::System}};
+use raft_sim::{{check, oracle::Rule, system::System}};
 
 /// The system under test. Adjust the path if the type has a different path in this crate.
 fn system() -> System {{
@@ -54,7 +54,7 @@ const SCHEDULE: &str = r{hashes}\"{json}\"{hashes};
 fn name(run: &Run<'_>) -> String {
     use crate::outcome::Verdict;
     let broken = match &run.outcome.verdict {
-        Verdict::Violation(violation) => violation.rule().id(),
+        Verdict::Violation(violation) => violation.rule.id(),
         Verdict::Panic { .. } => "does-not-panic",
         _ => "breaks-no-rule",
     };

@@ -80,7 +80,7 @@ fn head(run: &Run<'_>) -> String {
     let plan = &run.schedule.plan;
     let (summary, id) = match &run.outcome.verdict {
         Verdict::Violation(violation) => {
-            (story::rules::describe(violation.rule()).broken, violation.rule().id())
+            (story::rules::describe(violation.rule).broken, violation.rule.id())
         }
         Verdict::Panic { .. } => ("a node panicked", "nothing-lost"),
         _ => ("no rule was broken", "election-safety"),

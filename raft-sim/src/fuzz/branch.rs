@@ -7,7 +7,7 @@
 
 use super::watched;
 use crate::{
-    oracle::OracleId,
+    oracle::Rule,
     outcome::{Line, RunOptions, RunOutcome, Verdict},
     schedule::{Exception, Schedule, TimedFault, swarm},
     system::System,
@@ -43,7 +43,7 @@ pub struct Branches<'a> {
     lines: &'a [Line],
     options: RunOptions,
     /// The oracle that reported the failure, or `None` for a panic.
-    oracle: Option<OracleId>,
+    oracle: Option<Rule>,
 }
 
 impl<'a> Branches<'a> {
@@ -57,17 +57,17 @@ impl<'a> Branches<'a> {
         outcome: &'a RunOutcome,
     ) -> Option<Self> {
         let oracle = match &outcome.verdict {
-            Verdict::Violation(violation) => Some(violation.oracle),
+            Verdict::Violation(violation) => Some(violation.rule.group()),
             Verdict::Panic { .. } => None,
             _ => return None,
         };
 
         let mut options = RunOptions { trace: false, materialise: false, ..options.clone() };
-        let history_oracles = [OracleId::Linearizable, OracleId::NothingLost];
+        let history_oracles = [Rule::Linearizable, Rule::NothingLost];
         if !oracle.is_some_and(|id| history_oracles.contains(&id)) {
             // Skip the linearizability check, which runs only after all others pass and can take
             // longer than the run.
-            options.without.push(OracleId::Linearizable);
+            options.without.push(Rule::Linearizable);
         }
 
         Some(Self { system, schedule, lines: &outcome.trace, options, oracle })
@@ -103,7 +103,7 @@ impl<'a> Branches<'a> {
         let result = watched::run(self.system, &self.schedule(place, number), &self.options);
         match (&result, self.oracle) {
             (Ok(outcome), Some(id)) => {
-                matches!(&outcome.verdict, Verdict::Violation(violation) if violation.oracle == id)
+                matches!(&outcome.verdict, Verdict::Violation(violation) if violation.rule.group() == id)
             }
             (Err(crash), None) => !crash.is_ours(),
             _ => false,

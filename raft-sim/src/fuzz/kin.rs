@@ -62,10 +62,9 @@ pub(super) fn related_fingerprints(
     failure: &Failure,
     stop: &mut dyn FnMut() -> bool,
 ) -> Vec<Fingerprint> {
-    let Cause::Oracle(oracle) = failure.cause else { return Vec::new() };
-    let rule = Rule::broken_by(oracle, &failure.reason);
+    let Cause::Oracle(rule) = failure.cause else { return Vec::new() };
     let mut without_rule = options.clone();
-    without_rule.without.push(oracle);
+    without_rule.without.push(rule.group());
     let reduced = with_one_item_removed(schedule)
         .flat_map(|reduced| [(reduced.clone(), options), (reduced, &without_rule)]);
     let variations = core::iter::once((schedule.clone(), &without_rule)).chain(reduced);
@@ -148,10 +147,10 @@ fn failure_of(
     let Verdict::Violation(violation) = &outcome.verdict else { return None };
 
     if !fingerprint::needs_trace(violation) {
-        return Some((violation.rule(), fingerprint::of_violation(violation, &[])));
+        return Some((violation.rule, fingerprint::of_violation(violation, &[])));
     }
     let again = watched::traced(system, schedule, options)?;
-    Some((violation.rule(), fingerprint::of_violation(violation, &again.trace)))
+    Some((violation.rule, fingerprint::of_violation(violation, &again.trace)))
 }
 
 /// A set of findings that appear to have the same cause.
@@ -212,7 +211,7 @@ fn reason_prefix(finding: &Finding) -> (&'static str, Vec<&str>) {
 /// `probes` returns the results of [`related_fingerprints`] that were recorded for a finding.
 ///
 /// Two findings are grouped if a variation of one produced the other. Shrunk findings of the
-/// oracles in `is_named_by_event` are also grouped if their invariant and the start of their
+/// rules in `is_caused_by_step` are also grouped if their invariant and the start of their
 /// message match. A stall is never grouped with another kind of failure.
 pub(super) fn groups<'a>(
     findings: &'a [Finding],
@@ -226,9 +225,9 @@ pub(super) fn groups<'a>(
         let linked = produces(a, b) || produces(b, a);
         // If the fingerprint can come from a forbidden step, matching messages indicate one cause.
         // Otherwise, different fingerprints already mean different causes.
-        let by_event = matches!(a.cause, Cause::Oracle(id) if fingerprint::is_named_by_event(id));
+        let by_step = a.cause.group().is_some_and(fingerprint::is_caused_by_step);
         let both_probed = was_probed(a) && was_probed(b);
-        let same_words = by_event && both_probed && reason_prefix(a) == reason_prefix(b);
+        let same_words = by_step && both_probed && reason_prefix(a) == reason_prefix(b);
         // A stall must not stand for a violation of safety, even if they have one cause.
         let would_hide = b.is_stall() != a.is_stall();
         !would_hide && (linked || same_words)

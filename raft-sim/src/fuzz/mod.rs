@@ -83,7 +83,7 @@ pub struct Campaign {
     pub count: Option<u64>,
     /// The number of worker threads.
     pub jobs: usize,
-    /// The options for each run, such as the disabled oracles.
+    /// The options for each run, such as the disabled rules.
     pub options: RunOptions,
     /// The number of findings with distinct causes after which the fuzz campaign stops.
     pub max_findings: u64,
@@ -167,19 +167,7 @@ pub struct Besides<'a> {
 }
 
 impl CampaignResult {
-    /// Checks whether the finished campaign has sufficient coverage.
-    pub(crate) fn apply_gate(&mut self) {
-        self.vacuous = gate::judge(&self.summary);
-        self.findings.other_shortfalls = gate::other_shortfalls(&self.summary);
-    }
-
-    /// Returns one sentence for each reason why the campaign is vacuous.
-    pub(crate) fn shortfalls(&self) -> impl Iterator<Item = String> + '_ {
-        let others = self.findings.other_shortfalls.iter().cloned();
-        self.vacuous.iter().map(ToString::to_string).chain(others)
-    }
-
-    fn new(findings: Findings) -> Self {
+    pub(crate) fn new(findings: Findings) -> Self {
         Self {
             summary: Summary::new(),
             findings,
@@ -202,7 +190,7 @@ impl CampaignResult {
             }
         };
 
-        raise_if(summary.failed > self.findings.muted_runs(), Exit::Violation);
+        raise_if(summary.failed > self.findings.known().runs(), Exit::Violation);
         // A finding from the corpus is not counted as a failed seed.
         raise_if(!self.findings.list().is_empty(), Exit::Violation);
         raise_if(summary.inconclusive > 0, Exit::Inconclusive);
@@ -211,7 +199,7 @@ impl CampaignResult {
         // simulator is at fault.
         raise_if(self.unconfirmed > 0 && summary.diverged == 0, Exit::Internal);
         raise_if(summary.diverged > 0, Exit::Nondeterminism);
-        raise_if(self.shortfalls().next().is_some(), Exit::Vacuous);
+        raise_if(!self.vacuous.is_empty(), Exit::Vacuous);
 
         if let Some(Stop::Signal(signal)) = self.stopped {
             exit = exit.worse(signal);
@@ -226,34 +214,7 @@ impl CampaignResult {
 /// Returns any error from [`Watch::counted`]. A failure to write a finding is passed to
 /// [`Watch::unwritten`] instead.
 pub fn run(campaign: &Campaign, watch: &mut dyn Watch) -> Result<CampaignResult, CliError> {
-    run_besides(Known::default(), campaign, watch)
-}
-
-/// Runs a fuzz campaign like [`run`], but only counts the failures listed in `known` instead of
-/// reporting them as findings.
-///
-/// # Errors
-/// Fails in the same cases as [`run`].
-pub fn run_besides(
-    known: Known,
-    campaign: &Campaign,
-    watch: &mut dyn Watch,
-) -> Result<CampaignResult, CliError> {
-    run_and_shrink(0, known, campaign, watch)
-}
-
-/// Runs a fuzz campaign like [`run_besides`], and shrinks each finding with a budget of
-/// `shrink_events` events. The original schedule is kept as `drawn.json`.
-///
-/// # Errors
-/// Fails in the same cases as [`run`].
-pub fn run_and_shrink(
-    shrink_events: u64,
-    known: Known,
-    campaign: &Campaign,
-    watch: &mut dyn Watch,
-) -> Result<CampaignResult, CliError> {
-    run_with(Besides { known, shrink_events, ..Besides::default() }, campaign, watch)
+    run_with(Besides::default(), campaign, watch)
 }
 
 /// Runs a fuzz campaign like [`run`], with the optional settings in `besides`.
@@ -266,7 +227,7 @@ pub fn run_with(
     watch: &mut dyn Watch,
 ) -> Result<CampaignResult, CliError> {
     let Besides { known, shrink_events, skipped, corpus } = besides;
-    let findings = Findings::besides(known).without_rules(campaign.recipe.system.disabled_rules());
+    let findings = Findings::besides(known);
     let mut runner =
         Runner { campaign, shrink_events, corpus, result: CampaignResult::new(findings), watch };
 
@@ -285,7 +246,7 @@ pub fn run_with(
         result.stopped = None;
     }
     if campaign.gate && !matches!(result.stopped, Some(Stop::Signal(_))) {
-        result.apply_gate();
+        result.vacuous = gate::judge(&result.summary);
     }
     Ok(result)
 }
@@ -422,11 +383,11 @@ impl Runner<'_> {
 
     /// Counts a failure, and creates a finding if its fingerprint is new.
     fn record_failure(&mut self, failure: &Failure, source: &Source<'_>) -> Result<(), CliError> {
-        let known = match source {
-            Source::Seed(trial) => self.result.findings.record_seed_failure(failure, trial.seed),
-            Source::Corpus(_) => self.result.findings.record_corpus_failure(failure),
+        let seed = match source {
+            Source::Seed(trial) => Some(trial.seed),
+            Source::Corpus(_) => None,
         };
-        if known {
+        if self.result.findings.count(failure, seed) {
             return Ok(());
         }
         discover(self.campaign, self.shrink_events, &mut self.result, failure, source, self.watch)

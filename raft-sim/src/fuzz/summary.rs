@@ -14,7 +14,7 @@ use crate::{
         trial::{Ended, Trial},
     },
     oracle::{
-        OracleId,
+        Rule,
         coverage::{Point, Tally},
     },
     outcome::{LinHow, RunStats},
@@ -138,7 +138,7 @@ pub struct Summary {
     pub virtual_ns: u128,
     /// The totals for each kind of fault, in the order of [`AxisId::ALL`].
     pub axes: Vec<AxisSum>,
-    /// The number of checks per oracle, in the order of [`OracleId::ALL`].
+    /// The number of checks in each group of rules, in the order of [`Rule::GROUPS`].
     pub checks: Vec<u64>,
     /// For each coverage point, the number of runs that could reach it and that did.
     pub marks: Tally,
@@ -170,7 +170,7 @@ impl Summary {
     pub fn new() -> Self {
         Self {
             axes: vec![AxisSum::default(); AxisId::ALL.len()],
-            checks: vec![0; OracleId::ALL.len()],
+            checks: vec![0; Rule::GROUPS.len()],
             mark_hits: vec![0; Point::ALL.len()],
             ..Self::default()
         }

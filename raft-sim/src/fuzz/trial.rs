@@ -10,7 +10,7 @@ use crate::{
         guard::{self, Crash},
         recipe::Recipe,
     },
-    oracle::{OracleId, Rule, Violation},
+    oracle::{Rule, Violation},
     outcome::{RunOptions, RunOutcome, RunStats, Verdict},
     schedule::Schedule,
     system::System,
@@ -22,28 +22,37 @@ const RECHECK_ONE_IN: u64 = 50;
 /// The kind of failure in a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// This oracle reported an invariant violation.
-    Oracle(OracleId),
+    /// An oracle reported a violation of this rule.
+    Oracle(Rule),
     /// The system panicked or hung.
     Panic(Crash),
 }
 
 impl Cause {
-    /// Returns the name used in reports: the oracle's name, `panic` or `hang`.
+    /// Returns the id of the broken rule, or `panic` or `hang`.
     #[must_use]
-    pub const fn name(&self) -> &'static str {
+    pub const fn id(&self) -> &'static str {
         match self {
-            Self::Oracle(id) => id.name(),
+            Self::Oracle(rule) => rule.id(),
             Self::Panic(crash) if crash.hangs() => "hang",
             Self::Panic(_) => "panic",
         }
     }
 
-    /// Like [`Cause::name`], but returns the id of the specific rule that `reason` describes.
-    pub(crate) fn rule_id(&self, reason: &str) -> &'static str {
+    /// Returns the id of the broken rule's group, or `panic` or `hang`.
+    #[must_use]
+    pub const fn group_id(&self) -> &'static str {
         match self {
-            Self::Oracle(id) => Rule::broken_by(*id, reason).id(),
-            Self::Panic(_) => self.name(),
+            Self::Oracle(rule) => rule.group().id(),
+            Self::Panic(_) => self.id(),
+        }
+    }
+
+    /// Returns the group of the broken rule, unless the system panicked or hung.
+    pub(crate) const fn group(&self) -> Option<Rule> {
+        match self {
+            Self::Oracle(rule) => Some(rule.group()),
+            Self::Panic(_) => None,
         }
     }
 
@@ -301,7 +310,7 @@ fn end(verdict: &Verdict, traced: Option<Box<RunOutcome>>, generated: Schedule) 
 
 fn failure(violation: &Violation, fingerprint: Fingerprint, schedule: Schedule) -> Failure {
     Failure {
-        cause: Cause::Oracle(violation.oracle),
+        cause: Cause::Oracle(violation.rule),
         reason: violation.reason.clone(),
         event: violation.event,
         at_ns: violation.at,

@@ -128,7 +128,7 @@ impl Measurement {
                 let (verdict, rule) = match &run.verdict {
                     Verdict::Clean => ("clean", ""),
                     Verdict::Excused(_) => ("excused", ""),
-                    Verdict::Violation(violation) => ("violation", violation.rule().id()),
+                    Verdict::Violation(violation) => ("violation", violation.rule.id()),
                     Verdict::Panic { .. } => ("panic", ""),
                     Verdict::Inconclusive(_) => ("inconclusive", ""),
                     Verdict::Internal(_) => ("internal", ""),

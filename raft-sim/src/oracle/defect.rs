@@ -1,11 +1,8 @@
 //! The different ways to break a rule, each with the headline that starts its message.
-//!
-//! [`Violation`](super::Violation), findings and stored reports cannot gain a field without breaking
-//! their users. The headline therefore identifies the rule once a message has left its run.
 
 use raft_core::NodeId;
 
-use super::{Broken, Check, Details, OracleId, Rule};
+use super::{Broken, Check, Details, Rule};
 
 macro_rules! defects {
     ($($variant:ident, $rule:ident, $headline:literal;)+) => {
@@ -212,44 +209,18 @@ impl Defect {
     }
 }
 
-impl Rule {
-    /// Returns the rule that a violation broke, given its `oracle` and its `reason`.
-    ///
-    /// A reason that an older release wrote has no headline. It yields [`Rule::DriverContract`] if it
-    /// reports a broken contract, and otherwise the rule with the same id as `oracle`.
-    #[must_use]
-    pub fn broken_by(oracle: OracleId, reason: &str) -> Self {
-        if oracle == OracleId::LaneOrder && reason.contains(" broke the contract: ") {
-            return Self::DriverContract;
-        }
-
-        let defect = Defect::ALL
-            .iter()
-            .find(|defect| defect.rule().oracle() == oracle && defect.describes(reason));
-        defect.map_or(Self::of(oracle), |defect| defect.rule())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn a_message_identifies_exactly_one_defect_and_its_rule() {
+    fn a_message_identifies_exactly_one_defect() {
         for defect in Defect::ALL {
             let reason =
                 defect.at(NodeId(1), Details::quote("n1 is at index 7")).unwrap_err().reason;
             let matching: Vec<_> =
                 Defect::ALL.iter().filter(|other| other.describes(&reason)).collect();
             assert_eq!(matching, [defect]);
-            assert_eq!(Rule::broken_by(defect.rule().oracle(), &reason), defect.rule());
         }
-    }
-
-    #[test]
-    fn a_stored_message_without_a_headline_gets_a_general_rule() {
-        let reason = "n2 broke the contract: it calls a queue full that has room";
-        assert_eq!(Rule::broken_by(OracleId::LaneOrder, reason), Rule::DriverContract);
-        assert_eq!(Rule::broken_by(OracleId::Healthy, "nobody leads"), Rule::Healthy);
     }
 }

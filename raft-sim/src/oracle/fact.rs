@@ -1,7 +1,7 @@
 //! What the world reports to the [`Monitors`](super::Monitors).
 //!
-//! [`Observation`](super::Observation) is public and exhaustive, so it cannot grow. `Fact` is its
-//! private successor: a new rule adds the facts that it needs here.
+//! An [`Observation`](super::Observation) is all that its checks need, so a recording of a real
+//! cluster can supply it. A fact only tells the monitors when to inspect the simulated cluster.
 
 use raft_core::{Configuration, LogIndex, NodeId, SnapshotMeta};
 

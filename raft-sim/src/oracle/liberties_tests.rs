@@ -4,7 +4,7 @@
 use raft_core::{LogIndex, LogPosition, NodeId, Role, Term};
 
 use super::{
-    Observation, OracleId,
+    Observation, Rule,
     testkit::{Kit, Outcome, entry, hard},
 };
 use crate::process::{Claim, EntryId, Liberties, MessageLabel};
@@ -22,12 +22,12 @@ fn run_with(mut kit: Kit, liberties: Liberties, scenario: impl Fn(&mut Kit) -> O
 fn assert_tolerated_only_with(
     kit: fn() -> Kit,
     declare: impl Fn(&mut Liberties),
-    oracle: OracleId,
+    oracle: Rule,
     scenario: impl Fn(&mut Kit) -> Outcome,
 ) {
     let alarm = run_with(kit(), Liberties::default(), &scenario)
         .expect_err("the default rules forbid this");
-    assert_eq!(alarm.oracle, oracle, "{}", alarm.reason);
+    assert_eq!(alarm.rule.group(), oracle, "{}", alarm.reason);
 
     let mut liberties = Liberties::default();
     declare(&mut liberties);
@@ -52,7 +52,7 @@ fn vote_again(kit: &mut Kit, vote: u64) -> Outcome {
 #[test]
 fn a_leader_may_be_recorded_as_the_vote() {
     let declare = |liberties: &mut Liberties| liberties.votes_for_leader = true;
-    assert_tolerated_only_with(three_voters, declare, OracleId::OneVotePerTerm, |kit| {
+    assert_tolerated_only_with(three_voters, declare, Rule::OneVotePerTerm, |kit| {
         elect_n1_against_n3(kit)?;
         vote_again(kit, 1)
     });
@@ -63,19 +63,19 @@ fn a_leader_may_be_recorded_as_the_vote() {
         elect_n1_against_n3(kit)?;
         vote_again(kit, 3)
     });
-    assert_eq!(other.unwrap_err().oracle, OracleId::OneVotePerTerm, "n3 is not the leader");
+    assert_eq!(other.unwrap_err().rule.group(), Rule::OneVotePerTerm, "n3 is not the leader");
 
     let early = run_with(three_voters(), liberties, |kit| {
         kit.vote(3, 4, 2)?;
         vote_again(kit, 1)
     });
-    assert_eq!(early.unwrap_err().oracle, OracleId::OneVotePerTerm, "n1 does not lead yet");
+    assert_eq!(early.unwrap_err().rule.group(), Rule::OneVotePerTerm, "n1 does not lead yet");
 }
 
 #[test]
 fn a_vote_may_be_written_after_its_term() {
     let declare = |liberties: &mut Liberties| liberties.two_hard_writes = true;
-    assert_tolerated_only_with(three_voters, declare, OracleId::OneVotePerTerm, |kit| {
+    assert_tolerated_only_with(three_voters, declare, Rule::OneVotePerTerm, |kit| {
         kit.vote(1, 4, 2)?;
         kit.vote_in_memory(1, 5, 0)?;
         kit.write(1, Some(hard(5, 2)), None, &[])?;
@@ -90,7 +90,7 @@ fn a_vote_may_be_written_after_its_term() {
         kit.vote(1, 4, 2)?;
         kit.write(1, Some(hard(4, 0)), None, &[])
     });
-    assert_eq!(erased.unwrap_err().oracle, OracleId::OneVotePerTerm, "the vote is of this term");
+    assert_eq!(erased.unwrap_err().rule.group(), Rule::OneVotePerTerm, "the vote is of this term");
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn the_next_index_may_fall_below_the_match_index_but_the_match_index_may_not_fal
     assert_tolerated_only_with(
         || Kit::settled(3),
         declare,
-        OracleId::Monotone,
+        Rule::Monotone,
         |kit| set_progress(kit, 3, 2),
     );
 
@@ -110,7 +110,7 @@ fn the_next_index_may_fall_below_the_match_index_but_the_match_index_may_not_fal
         set_progress(kit, 3, 4)?;
         set_progress(kit, 2, 4)
     });
-    assert_eq!(fell.unwrap_err().oracle, OracleId::Monotone);
+    assert_eq!(fell.unwrap_err().rule.group(), Rule::Monotone);
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn a_vote_request_may_be_sent_after_its_term_has_a_leader() {
         kit.replicate(1, 1, 2)?;
         kit.vote(1, 2, 1)
     };
-    assert_tolerated_only_with(three_voters, declare, OracleId::PersistBeforeSend, |kit| {
+    assert_tolerated_only_with(three_voters, declare, Rule::PersistBeforeSend, |kit| {
         candidate(kit)?;
         kit.elect(2, 2, &[3])?;
         kit.view(1, |view| view.role = Role::Follower)?;
@@ -137,8 +137,8 @@ fn a_vote_request_may_be_sent_after_its_term_has_a_leader() {
         kit.send(1, 3, Claim::Candidacy(LogPosition::new(Term(1), LogIndex(3))))
     });
     assert_eq!(
-        undecided.unwrap_err().oracle,
-        OracleId::PersistBeforeSend,
+        undecided.unwrap_err().rule.group(),
+        Rule::PersistBeforeSend,
         "term 2 has no leader yet"
     );
 }
@@ -149,7 +149,7 @@ fn a_vote_request_may_be_sent_after_the_leader_is_recorded_as_the_vote() {
         liberties.votes_for_leader = true;
         liberties.late_votes = true;
     };
-    assert_tolerated_only_with(three_voters, declare, OracleId::OneVotePerTerm, |kit| {
+    assert_tolerated_only_with(three_voters, declare, Rule::OneVotePerTerm, |kit| {
         kit.vote(3, 4, 3)?;
         kit.elect(1, 4, &[2])?;
         vote_again(kit, 1)?;
@@ -179,7 +179,7 @@ fn an_unpersisted_vote_may_count_if_the_voter_has_persisted_a_later_term() {
         kit.vote(2, voter_at, 0)?;
         kit.lead_without_votes(1)
     };
-    assert_tolerated_only_with(three_voters, declare, OracleId::LeaderHoldsDurableQuorum, |kit| {
+    assert_tolerated_only_with(three_voters, declare, Rule::LeaderHoldsDurableQuorum, |kit| {
         elected(kit, 5)
     });
 
@@ -187,7 +187,7 @@ fn an_unpersisted_vote_may_count_if_the_voter_has_persisted_a_later_term() {
     declare(&mut liberties);
     let undecided = run_with(three_voters(), liberties, |kit| elected(kit, 4));
     let undecided = undecided.expect_err("after a crash, n2 could vote again in term 4");
-    assert_eq!(undecided.oracle, OracleId::LeaderHoldsDurableQuorum);
+    assert_eq!(undecided.rule.group(), Rule::LeaderHoldsDurableQuorum);
 }
 
 #[test]
@@ -199,13 +199,13 @@ fn only_a_restarted_leader_may_resume_its_term() {
         kit.lead(node)
     };
     let declare = |liberties: &mut Liberties| liberties.resumes_term = true;
-    assert_tolerated_only_with(three_voters, declare, OracleId::ElectionSafety, |kit| {
+    assert_tolerated_only_with(three_voters, declare, Rule::ElectionSafety, |kit| {
         restart_and_lead(kit, 1)
     });
 
     let liberties = Liberties { resumes_term: true, ..Liberties::default() };
     let other = run_with(three_voters(), liberties, |kit| restart_and_lead(kit, 2));
-    assert_eq!(other.unwrap_err().oracle, OracleId::ElectionSafety);
+    assert_eq!(other.unwrap_err().rule.group(), Rule::ElectionSafety);
 }
 
 /// Lets a leader that has committed nothing in its term leave a joint configuration for `voters`.
@@ -228,13 +228,13 @@ fn leave_joint_early(kit: &mut Kit, voters: &[u64]) -> Outcome {
 #[test]
 fn only_a_joint_change_that_keeps_the_newest_voters_may_precede_a_commit() {
     let declare = |liberties: &mut Liberties| liberties.joint_changes = true;
-    assert_tolerated_only_with(three_voters, declare, OracleId::ConfigurationSafety, |kit| {
+    assert_tolerated_only_with(three_voters, declare, Rule::ConfigurationSafety, |kit| {
         leave_joint_early(kit, &[1, 2])
     });
 
     let liberties = Liberties { joint_changes: true, ..Liberties::default() };
     let reverted = run_with(three_voters(), liberties, |kit| leave_joint_early(kit, &[1, 3]));
-    assert_eq!(reverted.unwrap_err().oracle, OracleId::ConfigurationSafety);
+    assert_eq!(reverted.unwrap_err().rule.group(), Rule::ConfigurationSafety);
 }
 
 #[test]
@@ -255,7 +255,7 @@ fn a_resumed_leader_may_replace_only_an_entry_that_no_other_node_has() {
     };
 
     replace(false).unwrap();
-    assert_eq!(replace(true).unwrap_err().oracle, OracleId::LogMatching);
+    assert_eq!(replace(true).unwrap_err().rule.group(), Rule::LogMatching);
 }
 
 #[test]
@@ -269,13 +269,13 @@ fn a_new_leader_may_inherit_only_what_is_committed() {
         kit.commit_without_acks(2, index)
     };
     let declare = |liberties: &mut Liberties| liberties.inherits_commit = true;
-    assert_tolerated_only_with(three_voters, declare, OracleId::OnlyVotersCount, |kit| {
+    assert_tolerated_only_with(three_voters, declare, Rule::OnlyVotersCount, |kit| {
         commit_alone(kit, 1)
     });
 
     let liberties = Liberties { inherits_commit: true, ..Liberties::default() };
     let beyond = run_with(three_voters(), liberties, |kit| commit_alone(kit, 2));
-    assert_eq!(beyond.unwrap_err().oracle, OracleId::OnlyVotersCount);
+    assert_eq!(beyond.unwrap_err().rule.group(), Rule::OnlyVotersCount);
 }
 
 #[test]
@@ -291,13 +291,13 @@ fn tasks_may_send_an_acknowledgement_that_was_true_when_its_term_ended() {
         kit.observe(Observation::Sent { node: NodeId(2), to: NodeId(1), label: &label })
     };
     let declare = |liberties: &mut Liberties| liberties.runs_tasks = true;
-    assert_tolerated_only_with(three_voters, declare, OracleId::PersistBeforeSend, |kit| {
+    assert_tolerated_only_with(three_voters, declare, Rule::PersistBeforeSend, |kit| {
         acknowledge(kit, 1)
     });
 
     let liberties = Liberties { runs_tasks: true, ..Liberties::default() };
     let untrue = run_with(three_voters(), liberties, |kit| acknowledge(kit, 2));
-    assert_eq!(untrue.unwrap_err().oracle, OracleId::PersistBeforeSend);
+    assert_eq!(untrue.unwrap_err().rule.group(), Rule::PersistBeforeSend);
 }
 
 #[test]
@@ -314,5 +314,5 @@ fn a_late_acknowledgement_must_have_matched_the_log_of_its_leader() {
         let label = MessageLabel::append_reply(Term(2), Some(LogIndex(1)));
         kit.observe(Observation::Sent { node: NodeId(2), to: NodeId(1), label: &label })
     });
-    assert_eq!(conflicting.unwrap_err().oracle, OracleId::PersistBeforeSend);
+    assert_eq!(conflicting.unwrap_err().rule.group(), Rule::PersistBeforeSend);
 }

@@ -4,7 +4,7 @@ use raft_core::{
     Incarnation, LogIndex, LogPosition, NodeId, RecoveryPlan, Role, SnapshotMeta, Term,
 };
 
-use super::{OracleId, coverage};
+use super::{Rule, coverage};
 use crate::{
     process::{EntryId, HardRecord, MessageLabel, NodeView, view::Changed},
     schedule::Operation,
@@ -357,7 +357,7 @@ pub enum Observation<'a> {
         displaced: bool,
     },
     /// A custom host saw a node break the driver contract. This is reported as
-    /// [`Rule::DriverContract`](super::Rule::DriverContract).
+    /// [`Rule::DriverContract`].
     ContractBroken {
         /// The node that this observation concerns.
         node: NodeId,
@@ -406,8 +406,8 @@ pub enum Observation<'a> {
     },
     /// The simulator checked an invariant itself, outside the oracles.
     Judged {
-        /// The oracle to which the check is attributed.
-        oracle: OracleId,
+        /// The rule that was checked.
+        rule: Rule,
         /// The node that was checked, if the check concerns a single node.
         node: Option<NodeId>,
         /// A description of the violation, or `None` if the check passed.

@@ -10,10 +10,10 @@ mod judge;
 use raft_core::{LogIndex, NodeId, Role};
 
 use super::{
-    Check, Observation, OracleId, OracleLevel, Rule, RuleSet, Violation,
+    Check, Observation, OracleLevel, Rule, RuleSet, Violation,
     contacts::Contacts,
     contract::{bounded::Bounded, io_order::LaneOrder, pure::Pure, role_order::RoleOrder},
-    coverage::{Coverage, MARKS},
+    coverage::Coverage,
     liveness::{converges::Convergence, live::Liveness},
     mirrors::Mirrors,
     ops::Ops,
@@ -32,13 +32,8 @@ use crate::{
     units::Ns,
 };
 
-/// The number of oracles.
-const ORACLES: usize = OracleId::ALL.len();
-
-/// Returns the bit of `id` in a set of oracles.
-const fn bit(id: OracleId) -> u32 {
-    1 << (id as u32)
-}
+/// The number of groups of rules.
+const GROUPS: usize = Rule::GROUPS.len();
 
 /// The parameters of a run that the oracles need.
 #[derive(Clone, Copy, Debug)]
@@ -48,8 +43,8 @@ pub struct OracleSetup<'a> {
     /// The guarantees that the implementation declares. Oracles for other optional guarantees are
     /// disabled.
     pub promises: Promises,
-    /// The oracles to disable.
-    pub without: &'a [OracleId],
+    /// The rules to disable. A rule after which a group is named disables that group.
+    pub without: &'a [Rule],
     /// Selects which set of invariant checks runs.
     pub level: OracleLevel,
     /// The maximum drift of any clock, in parts per million.
@@ -57,37 +52,30 @@ pub struct OracleSetup<'a> {
 }
 
 impl OracleSetup<'_> {
-    /// Returns the oracles that this setup enables, as a bit set indexed by `OracleId`.
-    fn enabled_oracles(&self) -> u32 {
-        let mut enabled = 0;
-        for id in OracleId::ALL {
-            let is_in_level = match self.level {
-                OracleLevel::None => false,
-                OracleLevel::Safety => *id < OracleId::Converges,
-                OracleLevel::All => true,
-            };
-            let is_guaranteed = match id {
-                OracleId::PersistBeforeSend => self.promises.persist_before_send,
-                OracleId::ReadFreshness => self.promises.linearizable_reads,
-                OracleId::Bounded => self.promises.bounded,
-                OracleId::Pure => self.promises.pure,
-                _ => true,
-            };
-
-            if is_in_level && is_guaranteed && !self.without.contains(id) {
-                enabled |= bit(*id);
-            }
-        }
-        enabled
+    /// Returns whether this setup enables the rules of `group`.
+    fn enables(&self, group: Rule) -> bool {
+        let is_in_level = match self.level {
+            OracleLevel::None => false,
+            OracleLevel::Safety => group < Rule::Converges,
+            OracleLevel::All => true,
+        };
+        let is_guaranteed = match group {
+            Rule::PersistBeforeSend => self.promises.persist_before_send,
+            Rule::ReadFreshness => self.promises.linearizable_reads,
+            Rule::Bounded => self.promises.bounded,
+            Rule::Pure => self.promises.pure,
+            _ => true,
+        };
+        is_in_level && is_guaranteed && !self.without.contains(&group)
     }
 }
 
 /// All oracles of one run, together with their state.
 #[derive(Clone, Debug)]
 pub struct Oracles {
-    /// The enabled oracles, as a bit set indexed by `OracleId`.
-    enabled: u32,
-    /// Rules that are disabled although their oracle is on.
+    /// The groups of rules that are checked.
+    enabled: RuleSet,
+    /// The rules that are disabled individually, rather than with their group.
     ignored: RuleSet,
     level: OracleLevel,
     pub(super) mirrors: Mirrors,
@@ -120,8 +108,8 @@ pub struct Oracles {
     pub(super) contacts: Contacts,
     steps: Steps,
     checks_steps: bool,
-    /// For each oracle, the number of checks that were made outside its own type.
-    external_checks: [u64; ORACLES],
+    /// For each group, the number of checks that were made outside the type of its oracle.
+    external_checks: [u64; GROUPS],
 }
 
 impl Oracles {
@@ -132,8 +120,8 @@ impl Oracles {
     #[must_use]
     pub fn new(setup: OracleSetup<'_>) -> Self {
         Self {
-            enabled: setup.enabled_oracles(),
-            ignored: RuleSet::default(),
+            enabled: Rule::GROUPS.iter().copied().filter(|group| setup.enables(*group)).collect(),
+            ignored: setup.without.iter().copied().filter(|rule| !rule.is_group()).collect(),
             level: setup.level,
             mirrors: Mirrors::new(setup.voters),
             ops: Ops::default(),
@@ -165,7 +153,7 @@ impl Oracles {
             contacts: Contacts::new(setup.clock_error_ppm),
             steps: Steps::default(),
             checks_steps: false,
-            external_checks: [0; ORACLES],
+            external_checks: [0; GROUPS],
         }
     }
 
@@ -173,7 +161,7 @@ impl Oracles {
     #[must_use]
     pub fn with_liberties(mut self, liberties: Liberties) -> Self {
         if liberties.no_leases {
-            self.enabled &= !bit(OracleId::LeaseBound);
+            self.enabled = self.enabled.iter().filter(|group| *group != Rule::LeaseBound).collect();
         }
 
         self.vote.liberties = liberties;
@@ -197,17 +185,7 @@ impl Oracles {
         self
     }
 
-    /// Disables the checks of `rules` in this panel. A rule that has the id of an oracle disables
-    /// that oracle, so that an id means the same in the API, on the command line and in a trace.
-    pub(crate) fn ignoring(mut self, rules: RuleSet) -> Self {
-        for rule in rules.iter().filter(|rule| rule.is_oracle()) {
-            self.enabled &= !bit(rule.oracle());
-        }
-        self.ignored = rules;
-        self
-    }
-
-    /// Whether `rule` is disabled by its own id, rather than together with its oracle.
+    /// Whether `rule` is disabled by its own id, rather than together with its group.
     pub(crate) const fn ignores(&self, rule: Rule) -> bool {
         self.ignored.contains(rule)
     }
@@ -239,13 +217,15 @@ impl Oracles {
         self.unless_ignored(check).and(step)
     }
 
-    /// Counts a `check` that a monitor has made for `oracle`, and returns it if its rule is enabled.
-    pub(crate) fn adopt(&mut self, oracle: OracleId, check: Check) -> Check {
-        if !self.is_on(oracle) {
+    /// Counts a `check` that a monitor has made for the group of `rule`, and returns it unless the
+    /// rule that it reports is disabled.
+    pub(crate) fn adopt(&mut self, rule: Rule, check: Check) -> Check {
+        let group = rule.group();
+        if !self.is_on(group) {
             return Ok(());
         }
 
-        self.external_checks[oracle as usize] += 1;
+        self.external_checks[group as usize] += 1;
         self.unless_ignored(check)
     }
 
@@ -270,7 +250,7 @@ impl Oracles {
         };
         self.steps.observe(&mut self.mirrors, at, observation, report);
 
-        let is_enabled = |rule: Rule| self.is_on(rule.oracle()) && !self.ignores(rule);
+        let is_enabled = |rule: Rule| self.is_on(rule.group()) && !self.ignores(rule);
         violations.into_iter().find(|broken| is_enabled(broken.rule)).map_or(Ok(()), Err)
     }
 
@@ -280,46 +260,39 @@ impl Oracles {
         self.steps.on_disabled(slot);
     }
 
-    /// Returns the number of checks that each oracle has made, in the order of [`OracleId::ALL`]. An
+    /// Returns the number of checks in each group, in the order of [`Rule::GROUPS`]. An
     /// observation with nothing to compare does not count. Neither does the final check of the history
     /// for `linearizable`, because it runs elsewhere.
     #[must_use]
-    pub fn checks(&self) -> [u64; ORACLES] {
+    pub fn checks(&self) -> [u64; GROUPS] {
         let mut checks = self.external_checks;
         for (id, count) in [
-            (OracleId::ElectionSafety, self.election.checks),
-            (OracleId::OneVotePerTerm, self.vote.checks),
-            (OracleId::LeaderHoldsDurableQuorum, self.quorum_at_election.checks),
-            (OracleId::Monotone, self.monotone.checks),
-            (OracleId::LeaderAppendOnly, self.append_only.checks),
-            (OracleId::LogMatching, self.log_matching.checks),
-            (OracleId::LeaderCompleteness, self.completeness.checks),
-            (OracleId::CommittedImmutable, self.committed.checks),
-            (OracleId::CommittedDurable, self.durable.checks),
-            (OracleId::PersistBeforeSend, self.persist_before_send.checks),
-            (OracleId::ApplyOnceInOrder, self.apply.checks),
-            (OracleId::ReadFreshness, self.read_freshness.checks),
-            (OracleId::Bounded, self.bounded.checks),
-            (OracleId::LaneOrder, self.io_order.checks),
-            (OracleId::Pure, self.pure.checks),
-            (OracleId::Converges, self.convergence.checks),
-            (OracleId::Live, self.liveness.checks),
-            (OracleId::NothingLost, self.nothing_lost.checks),
-            (OracleId::SnapshotAgrees, self.snapshot.checks),
-            (OracleId::ConfigurationSafety, self.configuration.checks),
-            (OracleId::OnlyVotersCount, self.only_voters.checks),
-            (OracleId::LeaseBound, self.lease_bound.checks),
+            (Rule::ElectionSafety, self.election.checks),
+            (Rule::OneVotePerTerm, self.vote.checks),
+            (Rule::LeaderHoldsDurableQuorum, self.quorum_at_election.checks),
+            (Rule::Monotone, self.monotone.checks),
+            (Rule::LeaderAppendOnly, self.append_only.checks),
+            (Rule::LogMatching, self.log_matching.checks),
+            (Rule::LeaderCompleteness, self.completeness.checks),
+            (Rule::CommittedImmutable, self.committed.checks),
+            (Rule::CommittedDurable, self.durable.checks),
+            (Rule::PersistBeforeSend, self.persist_before_send.checks),
+            (Rule::ApplyOnceInOrder, self.apply.checks),
+            (Rule::ReadFreshness, self.read_freshness.checks),
+            (Rule::Bounded, self.bounded.checks),
+            (Rule::LaneOrder, self.io_order.checks),
+            (Rule::Pure, self.pure.checks),
+            (Rule::Converges, self.convergence.checks),
+            (Rule::Live, self.liveness.checks),
+            (Rule::NothingLost, self.nothing_lost.checks),
+            (Rule::SnapshotAgrees, self.snapshot.checks),
+            (Rule::ConfigurationSafety, self.configuration.checks),
+            (Rule::OnlyVotersCount, self.only_voters.checks),
+            (Rule::LeaseBound, self.lease_bound.checks),
         ] {
             checks[id as usize] += count;
         }
         checks
-    }
-
-    /// Returns the hit count of each coverage point, in the order of
-    /// [`super::coverage::Mark::ALL`]. The counts are complete only if all oracles are enabled.
-    #[must_use]
-    pub fn marks(&self) -> &[u64; MARKS] {
-        self.coverage.counts.first_chunk().unwrap_or(&[0; MARKS])
     }
 
     /// Returns how often each coverage point was hit, in the order of
@@ -329,10 +302,10 @@ impl Oracles {
         &self.coverage.counts
     }
 
-    /// Returns whether the oracle `id` is enabled in this run.
+    /// Returns whether the rules of `group` are checked in this run.
     #[must_use]
-    pub const fn is_on(&self, id: OracleId) -> bool {
-        (self.enabled & bit(id)) != 0
+    pub const fn is_on(&self, group: Rule) -> bool {
+        self.enabled.contains(group)
     }
 
     /// Returns the number of distinct client commands that some node has applied.
@@ -416,7 +389,7 @@ mod tests {
     use crate::process::{Changed, HardRecord};
     use raft_core::Term;
 
-    fn panel(level: OracleLevel, without: &[OracleId]) -> Oracles {
+    fn panel(level: OracleLevel, without: &[Rule]) -> Oracles {
         let voters = &[NodeId(1), NodeId(2), NodeId(3)];
         let clock_error_ppm = 1_000;
         Oracles::new(OracleSetup { voters, promises: ALL, without, level, clock_error_ppm })
@@ -426,18 +399,18 @@ mod tests {
     fn levels_switch_oracles_off() {
         for level in [OracleLevel::None, OracleLevel::Safety, OracleLevel::All] {
             let panel = panel(level, &[]);
-            assert_eq!(panel.is_on(OracleId::ElectionSafety), level != OracleLevel::None);
-            assert_eq!(panel.is_on(OracleId::Pure), level != OracleLevel::None);
-            assert_eq!(panel.is_on(OracleId::Live), level == OracleLevel::All);
-            assert_eq!(panel.is_on(OracleId::Linearizable), level == OracleLevel::All);
+            assert_eq!(panel.is_on(Rule::ElectionSafety), level != OracleLevel::None);
+            assert_eq!(panel.is_on(Rule::Pure), level != OracleLevel::None);
+            assert_eq!(panel.is_on(Rule::Live), level == OracleLevel::All);
+            assert_eq!(panel.is_on(Rule::Linearizable), level == OracleLevel::All);
         }
     }
 
     #[test]
     fn every_oracle_can_be_switched_off_alone() {
-        for id in OracleId::ALL {
+        for id in Rule::GROUPS {
             let panel = panel(OracleLevel::All, &[*id]);
-            let off = OracleId::ALL.iter().filter(|other| !panel.is_on(**other));
+            let off = Rule::GROUPS.iter().filter(|other| !panel.is_on(**other));
             assert_eq!(off.collect::<Vec<_>>(), [id]);
         }
     }
@@ -446,7 +419,7 @@ mod tests {
     fn an_unsafe_commit_is_detected_by_the_first_enabled_oracle() {
         // Committing an entry that is not durable is detected first by `committed-durable` and then
         // by `only-voters-count`. Without both, it goes unnoticed until the entry is lost.
-        let unsafe_commit = |without: &[OracleId]| {
+        let unsafe_commit = |without: &[Rule]| {
             let mut kit = Kit::with(3, ALL, without);
             kit.elect(1, 1, &[2, 3]).unwrap();
             kit.append(1, 1, 1).unwrap();
@@ -454,13 +427,13 @@ mod tests {
         };
 
         let first = unsafe_commit(&[]).unwrap_err();
-        assert_eq!(first.oracle, OracleId::CommittedDurable);
-        let next = unsafe_commit(&[OracleId::CommittedDurable]).unwrap_err();
-        assert_eq!(next.oracle, OracleId::OnlyVotersCount);
+        assert_eq!(first.rule, Rule::CommittedDurable);
+        let next = unsafe_commit(&[Rule::CommittedDurable]).unwrap_err();
+        assert_eq!(next.rule, Rule::OnlyVotersCount);
 
-        let two = [OracleId::CommittedDurable, OracleId::OnlyVotersCount];
-        assert_eq!(unsafe_commit(&two).unwrap_err().oracle, OracleId::LeaderCompleteness);
-        unsafe_commit(&[two[0], two[1], OracleId::LeaderCompleteness]).unwrap();
+        let two = [Rule::CommittedDurable, Rule::OnlyVotersCount];
+        assert_eq!(unsafe_commit(&two).unwrap_err().rule, Rule::LeaderCompleteness);
+        unsafe_commit(&[two[0], two[1], Rule::LeaderCompleteness]).unwrap();
     }
 
     #[test]
@@ -540,7 +513,7 @@ mod tests {
         };
         let violation = oracles.observe(2, 0, led).unwrap_err();
 
-        assert_eq!(violation.oracle, OracleId::LeaderHoldsDurableQuorum);
+        assert_eq!(violation.rule, Rule::LeaderHoldsDurableQuorum);
         assert!(violation.reason.contains("of 3 voters only n10 ever"), "{}", violation.reason);
     }
 }

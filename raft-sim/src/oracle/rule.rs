@@ -2,21 +2,19 @@
 
 use core::fmt;
 
-use super::OracleId;
-
 macro_rules! rules {
-    ($($variant:ident, $id:literal, $oracle:ident, $statement:literal;)+) => {
-        /// A rule that the simulator checks. Later releases add rules, but an id never changes.
+    ($($variant:ident, $id:literal, $group:ident, $statement:literal;)+) => {
+        /// A rule that the simulator checks.
         ///
-        /// Every rule belongs to one [`OracleId`], which is the fixed and coarser list that older
-        /// programs and reports use. Disabling an `OracleId` disables all of its rules.
+        /// Every rule belongs to a group, which is named after its most general rule. Checks are
+        /// counted for each group, and disabling that rule disables the whole group.
         ///
         /// ```
-        /// use raft_sim::oracle::{OracleId, Rule};
+        /// use raft_sim::oracle::Rule;
         ///
         /// let rule = Rule::from_id("flow-control").unwrap();
         /// assert_eq!(rule, Rule::FlowControl);
-        /// assert_eq!(rule.oracle(), OracleId::LaneOrder);
+        /// assert_eq!(rule.group(), Rule::LaneOrder);
         /// println!("{rule}: {}", rule.statement());
         /// ```
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -24,7 +22,7 @@ macro_rules! rules {
         pub enum Rule { $(#[doc = $statement] $variant),+ }
 
         impl Rule {
-            /// Every rule. The list starts with the rules that have the id of an [`OracleId`].
+            /// Every rule. The list starts with [`Rule::GROUPS`].
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
 
             /// Returns the id that reports, traces and `--without-oracle` use for this rule.
@@ -39,11 +37,10 @@ macro_rules! rules {
                 match self { $(Self::$variant => $statement),+ }
             }
 
-            /// Returns the value of [`Violation::oracle`](super::Violation::oracle) for a violation
-            /// of this rule.
+            /// Returns the rule after which the group of this rule is named.
             #[must_use]
-            pub const fn oracle(self) -> OracleId {
-                match self { $(Self::$variant => OracleId::$oracle),+ }
+            pub const fn group(self) -> Self {
+                match self { $(Self::$variant => Self::$group),+ }
             }
         }
     };
@@ -233,6 +230,9 @@ rules! {
 }
 
 impl Rule {
+    /// The rules after which the groups are named, in the order in which reports list them.
+    pub const GROUPS: &'static [Self] = Self::ALL.split_at(Self::Watches as usize + 1).0;
+
     /// The rules that forbid a step, whether or not it leads to damage.
     pub(crate) const OF_STEPS: [Self; 6] = [
         Self::TermRespected,
@@ -261,10 +261,9 @@ impl Rule {
         Self::ALL.iter().copied().find(|rule| rule.id() == id)
     }
 
-    /// Returns the rule that has the same id as `oracle`.
-    #[must_use]
-    pub const fn of(oracle: OracleId) -> Self {
-        Self::ALL[oracle as usize]
+    /// Returns the flags that disable `rules`, each with a leading space.
+    pub(crate) fn disabling_flags(rules: &[Self]) -> String {
+        rules.iter().map(|rule| format!(" --without-oracle {rule}")).collect()
     }
 
     /// Returns whether this rule requires the cluster as a whole to make progress.
@@ -272,9 +271,9 @@ impl Rule {
         matches!(self, Self::Live | Self::Converges | Self::Healthy | Self::ProgressUnderFaults)
     }
 
-    /// Whether this rule has the id of its oracle.
-    pub(crate) fn is_oracle(self) -> bool {
-        Self::of(self.oracle()) == self
+    /// Returns whether a group is named after this rule.
+    pub(crate) fn is_group(self) -> bool {
+        self.group() == self
     }
 }
 
@@ -295,17 +294,8 @@ impl RuleSet {
         Self(rules.iter().fold(self.0, |bits, rule| bits | (1 << (*rule as u32))))
     }
 
-    pub(crate) const fn union(self, other: Self) -> Self {
-        Self(self.0 | other.0)
-    }
-
     pub(crate) const fn contains(self, rule: Rule) -> bool {
         (self.0 >> (rule as u32)) & 1 == 1
-    }
-
-    /// Returns the flags that disable these rules, each with a leading space.
-    pub(crate) fn flags(self) -> String {
-        self.iter().map(|rule| format!(" --without-oracle {rule}")).collect()
     }
 
     pub(crate) fn iter(self) -> impl Iterator<Item = Rule> {
@@ -324,12 +314,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_oracle_id_is_also_a_rule() {
-        for oracle in OracleId::ALL {
-            assert_eq!(
-                (Rule::of(*oracle).id(), Rule::of(*oracle).oracle()),
-                (oracle.name(), *oracle)
-            );
+    fn the_groups_are_listed_before_all_other_rules() {
+        for rule in Rule::ALL {
+            assert_eq!(rule.is_group(), Rule::GROUPS.contains(rule), "{rule}");
+            assert!(rule.group().is_group(), "{rule}");
         }
     }
 

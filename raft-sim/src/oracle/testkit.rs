@@ -6,7 +6,7 @@
 
 use raft_core::{LogIndex, LogPosition, NodeId, Role, Term};
 
-use super::{Observation, OracleId, OracleSetup, Oracles, Violation};
+use super::{Observation, OracleSetup, Oracles, Rule, Violation};
 use crate::{
     oracle::OracleLevel,
     process::{
@@ -71,7 +71,7 @@ impl Kit {
         Self::with(voters, ALL, &[])
     }
 
-    pub(super) fn with(voters: u64, promises: Promises, without: &[OracleId]) -> Self {
+    pub(super) fn with(voters: u64, promises: Promises, without: &[Rule]) -> Self {
         let ids: Vec<_> = (1..=voters).map(NodeId).collect();
         let level = OracleLevel::All;
         let mut kit = Self {
@@ -445,19 +445,19 @@ impl Kit {
     pub(super) fn assert_violation(
         &self,
         outcome: Outcome,
-        oracle: OracleId,
+        oracle: Rule,
         node: impl Into<Option<u64>>,
         reason: &str,
     ) {
         let violation = outcome.expect_err("an oracle objects");
-        assert_eq!(violation.oracle, oracle, "{}", violation.reason);
+        assert_eq!(violation.rule.group(), oracle, "{}", violation.reason);
         assert_eq!(violation.event, self.event, "{violation:?}");
         assert_eq!(violation.at, self.event * 1_000, "{violation:?}");
         assert_eq!(violation.node, node.into().map(NodeId), "{violation:?}");
         assert!(violation.reason.contains(reason), "{}", violation.reason);
     }
 
-    pub(super) fn checks(&self, id: OracleId) -> u64 {
+    pub(super) fn checks(&self, id: Rule) -> u64 {
         self.oracles.checks()[id as usize]
     }
 }

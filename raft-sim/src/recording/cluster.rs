@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     error::CliError,
-    oracle::{Observation, OracleId, OracleLevel, OracleSetup, Oracles, Rule, RuleSet},
+    oracle::{Observation, OracleLevel, OracleSetup, Oracles, Rule, RuleSet},
     outcome::{FatesMet, RunOutcome, RunStats, Verdict},
     process::{Claim, MessageLabel, Promises},
     schedule::{
@@ -142,12 +142,18 @@ fn join_all(
         replays.iter().map(|replay| replay.replica.node.configuration_in_force_ref().voters());
     let voters = known.filter(|voters| !voters.is_empty()).last().unwrap_or(&recorded).to_vec();
     let promises = Promises { bounded: false, linearizable_reads: false, ..Promises::ALL };
-    let setup =
-        OracleSetup { voters: &voters, promises, without: &[], level, clock_error_ppm: 1_000 };
+    let disabled = Vec::from_iter(without.iter());
+    let setup = OracleSetup {
+        voters: &voters,
+        promises,
+        without: &disabled,
+        level,
+        clock_error_ppm: 1_000,
+    };
 
     let mut cluster = Cluster {
         replays,
-        watch: Watch::new(Oracles::new(setup).with_step_rules().ignoring(without), true),
+        watch: Watch::new(Oracles::new(setup).with_step_rules(), true),
         start: history_end.or(earliest).unwrap_or_default(),
         reporter: Reporter::new(inherited_upto),
         unrecorded: LogIndex::ZERO,
@@ -300,8 +306,8 @@ impl Cluster {
         if let Some(loss) = describe_loss(&self.replays[n].replica.disk, &found) {
             let reason = format!("{node} {loss}");
             self.watch.note(|| reason.clone());
-            let oracle = OracleId::PersistBeforeSend;
-            self.watch.see(Observation::Judged { oracle, node: Some(node), broken: Some(&reason) });
+            let rule = Rule::PersistBeforeSend;
+            self.watch.see(Observation::Judged { rule, node: Some(node), broken: Some(&reason) });
         }
 
         self.watch.see(Observation::Crashed {

@@ -22,7 +22,7 @@ use raft_core::NodeId;
 
 use crate::{
     error::CliError,
-    oracle::{OracleId, OracleLevel, Rule, RuleSet},
+    oracle::{OracleLevel, Rule, RuleSet},
     outcome::{RunOptions, RunOutcome},
     schedule::Schedule,
     trace::record::{SystemName, Trace},
@@ -82,10 +82,10 @@ pub struct Imported {
 /// nodes, or a log starts or ends beyond index `u32::MAX`.
 pub fn import(
     paths: &[PathBuf],
-    without: &[OracleId],
+    without: &[Rule],
     oracles: OracleLevel,
 ) -> Result<Imported, CliError> {
-    cluster::join(paths, without.iter().copied().map(Rule::of).collect(), oracles)
+    cluster::join(paths, without.iter().copied().collect(), oracles)
 }
 
 /// The same as [`import`], but disables [`Rule`]s, as

@@ -6,7 +6,7 @@ use serde::Serialize;
 use crate::{
     exit::Exit,
     fuzz::{Campaign, CampaignResult, Stop, corpus::Score, recipe, seeds::SeedSet, shard::Shard},
-    oracle::{OracleId, Rule, RuleSet},
+    oracle::{Rule, RuleSet},
     random::token::generator_of,
 };
 
@@ -87,14 +87,14 @@ impl Subject {
 
     /// Returns whether `oracle` was disabled.
     #[must_use]
-    pub fn is_off(&self, oracle: OracleId) -> bool {
+    pub fn is_off(&self, oracle: Rule) -> bool {
         self.without_oracle.iter().any(|name| name == oracle.name())
     }
 
     /// The rules that were disabled individually, rather than as a whole oracle.
     pub(crate) fn disabled_rules(&self) -> RuleSet {
         let rules = self.without_oracle.iter().filter_map(|id| Rule::from_id(id));
-        rules.filter(|rule| !rule.is_oracle()).collect()
+        rules.filter(|rule| !rule.is_group()).collect()
     }
 
     /// Returns the first setting that differs between `self` and `other`, as its name and both

@@ -13,7 +13,7 @@ use crate::{
         trial::Cause,
     },
     oracle::{
-        OracleId, Rule,
+        Rule,
         coverage::{Point, Purpose},
     },
     report::rate::{per_second, seconds},
@@ -76,7 +76,7 @@ pub fn of(account: &Account<'_>) -> String {
     statistics(&mut text, account);
 
     let detail = match exit {
-        Exit::Clean if result.findings.occurred_known().next().is_some() => {
+        Exit::Clean if result.findings.known().occurred().next().is_some() => {
             ": only known findings occurred"
         }
         Exit::Clean if account.subject.without_oracle.is_empty() => ": no rule was broken",
@@ -132,7 +132,7 @@ fn failures(text: &mut String, account: &Account<'_>) {
         );
     }
 
-    let mut known: Vec<_> = result.findings.occurred_known().collect();
+    let mut known: Vec<_> = result.findings.known().occurred().collect();
     known.sort_by_key(|known| core::cmp::Reverse(known.count));
     for muted in &known {
         let Muted { fingerprint, why, .. } = muted;
@@ -287,7 +287,7 @@ fn clients(text: &mut String, summary: &Summary) {
 fn checks(text: &mut String, subject: &Subject, summary: &Summary) {
     // A rule is checked only when something relevant happens, so some are never checked in a run.
     let checked = summary.checks.iter().filter(|checks| **checks > 0).count();
-    let rules = OracleId::ALL.len();
+    let rules = Rule::GROUPS.len();
     let checks = grouped(summary.checks.iter().sum());
     line!(
         text,

@@ -26,7 +26,7 @@ use crate::{
         summary::Summary,
         trial::Cause,
     },
-    oracle::{OracleId, coverage::Point},
+    oracle::{Rule, coverage::Point},
     report::rate::{per_second, seconds},
 };
 
@@ -108,7 +108,7 @@ fn determinism(result: &CampaignResult) -> Determinism<'_> {
 
 fn muted(findings: &Findings) -> Vec<MutedEntry<'_>> {
     let entry = |muted| MutedEntry { muted, details: findings.muted_details(muted) };
-    findings.muted().iter().map(entry).collect()
+    findings.known().list().iter().map(entry).collect()
 }
 
 fn finding_groups<'a>(findings: &'a Findings, program: &str) -> Vec<FindingGroup<'a>> {
@@ -196,7 +196,7 @@ fn counts(histogram: &Histogram) -> String {
 }
 
 fn oracles(summary: &Summary) -> Named<OracleCount> {
-    let all = OracleId::ALL.iter().zip(&summary.checks);
+    let all = Rule::GROUPS.iter().zip(&summary.checks);
     Named(all.map(|(id, &checks)| (id.name(), OracleCount { checks })).collect())
 }
 
@@ -226,7 +226,7 @@ fn divergence(seed: u64, divergence: &Divergence) -> DivergedRun<'_> {
 fn finding<'a>(found: &'a Finding, all: &'a Findings, program: &str) -> FindingEntry<'a> {
     FindingEntry {
         fingerprint: found.fingerprint.to_string(),
-        oracle: found.cause.name(),
+        oracle: found.cause.group_id(),
         rule: found.rule_id(),
         panic: match &found.cause {
             Cause::Oracle(_) => None,

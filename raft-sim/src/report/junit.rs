@@ -13,7 +13,7 @@ use quick_xml::{
 use super::{account::Account, brief, rate::seconds};
 use crate::{
     fuzz::{CampaignResult, Stop, finding::Finding, gate, kin::Group},
-    oracle::{OracleId, Rule},
+    oracle::Rule,
 };
 
 /// The result of a test case.
@@ -124,20 +124,20 @@ fn cases(account: &Account<'_>) -> Vec<Case> {
         findings.ranked_groups().iter().map(|group| finding_case(account, group)).collect();
     let mut add = |name: String, outcome| cases.push(Case { name, outcome });
 
-    for muted in findings.occurred_known() {
+    for muted in findings.known().occurred() {
         let corpus = brief::known_in_corpus(account.result, muted);
         let why = format!("known finding, seen in {} runs{corpus}: {}", muted.count, muted.why);
         add(format!("known [{}]", muted.fingerprint), Outcome::Skipped(why));
     }
 
-    for (oracle, checks) in OracleId::ALL.iter().zip(&summary.checks) {
+    for (oracle, checks) in Rule::GROUPS.iter().zip(&summary.checks) {
         let name = oracle.name().to_owned();
-        if findings.list().iter().any(|finding| finding.cause.name() == name) {
+        if findings.list().iter().any(|finding| finding.cause.group_id() == name) {
             continue;
         }
 
         let has_broken = |muted| findings.muted_details(muted).oracles.contains(&name);
-        let outcome = if findings.muted().iter().any(has_broken) {
+        let outcome = if findings.known().list().iter().any(has_broken) {
             Outcome::Skipped("broken by a known finding".to_owned())
         } else if account.subject.is_off(*oracle) {
             Outcome::Skipped("disabled with --without-oracle".to_owned())
@@ -163,16 +163,16 @@ fn cases(account: &Account<'_>) -> Vec<Case> {
 }
 
 /// Returns whether `finding` can also stand for failures of `oracle`.
-fn is_twin(finding: &Finding, oracle: OracleId) -> bool {
+fn is_twin(finding: &Finding, oracle: Rule) -> bool {
     let twin = Rule::from_id(finding.rule_id()).and_then(Rule::twin);
-    twin.is_some_and(|twin| twin.oracle() == oracle)
+    twin.is_some_and(|twin| twin.group() == oracle)
 }
 
 fn finding_case(account: &Account<'_>, group: &Group<'_>) -> Case {
     let CampaignResult { summary, findings, .. } = account.result;
     let finding = group.first;
 
-    let announcement = finding.announcement(account.program, account.subject.disabled_rules());
+    let announcement = finding.announcement(account.program);
     let mut details = format!("\n{announcement}\n");
     if let Some(also) = group.told() {
         details.push_str(&format!("{also}\n"));

@@ -28,7 +28,7 @@ use crate::{
         trial::Cause,
     },
     oracle::{
-        OracleId,
+        Rule,
         coverage::{Point, Tally},
     },
     random::token::{self, SeedArgument, SeedToken},
@@ -319,7 +319,7 @@ fn read_summary(root: &Field<'_>) -> Result<Summary, String> {
 
     read_axes(root, &mut summary)?;
     let checks = |oracle: &Field<'_>| oracle.at("checks")?.count();
-    summary.checks = root.at("oracles")?.named(OracleId::ALL, OracleId::name, checks)?;
+    summary.checks = root.at("oracles")?.named(Rule::GROUPS, Rule::name, checks)?;
     read_coverage(root, &mut summary)?;
     read_lin_and_determinism(root, &mut summary)?;
     Ok(summary)
@@ -417,7 +417,7 @@ fn divergence(field: &Field<'_>) -> Result<(u64, Divergence), String> {
 fn read_findings(root: &Field<'_>, subject: &Subject) -> Result<Findings, String> {
     let mut findings = Findings::default().without_rules(subject.disabled_rules());
     let disabled =
-        OracleId::ALL.iter().copied().filter(|id| subject.is_off(*id)).collect::<Vec<_>>();
+        Rule::GROUPS.iter().copied().filter(|id| subject.is_off(*id)).collect::<Vec<_>>();
     findings.rates_mut().add_runs(root.at("runs")?.count()?, &root.at("traits")?.counts()?);
 
     let mut fields = root.at("findings")?.items()?;
@@ -482,7 +482,7 @@ fn fingerprint(field: &Field<'_>) -> Result<Fingerprint, String> {
 fn read_finding(
     field: &Field<'_>,
     fingerprint: Fingerprint,
-    without: &[OracleId],
+    without: &[Rule],
 ) -> Result<Finding, String> {
     let reason = field.at("reason")?.text()?;
     let node = field.at("node")?.optional(Field::number)?;
@@ -501,7 +501,7 @@ fn read_finding(
         })
     })?;
     let name = oracle.text()?;
-    let rule = OracleId::ALL.iter().find(|id| id.name() == name);
+    let rule = Rule::GROUPS.iter().find(|id| id.name() == name);
 
     Ok(Finding {
         fingerprint,

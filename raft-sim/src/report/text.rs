@@ -11,7 +11,7 @@ use super::{
 use crate::{
     fuzz::{Campaign, CampaignResult, summary::Summary},
     oracle::{
-        OracleId,
+        Rule,
         coverage::{Point, Purpose},
     },
     report::rate::{per_second, seconds},
@@ -158,7 +158,7 @@ fn coverage(text: &mut String, summary: &Summary) {
 
 fn checked(text: &mut String, subject: &Subject, summary: &Summary) {
     line!(text, "\nRule{:>36}", "checks");
-    for (id, checks) in OracleId::ALL.iter().zip(&summary.checks) {
+    for (id, checks) in Rule::GROUPS.iter().zip(&summary.checks) {
         let off = if subject.is_off(*id) { "  (disabled)" } else { "" };
         line!(text, "  {:<28} {checks:>9}{off}", id.name());
     }
@@ -200,7 +200,7 @@ fn findings_and_result(text: &mut String, account: &Account<'_>) {
     let Account { result, program, .. } = *account;
     let findings = result.findings.ranked_groups();
     if !findings.is_empty() {
-        let runs = result.summary.failed - result.findings.muted_runs();
+        let runs = result.summary.failed - result.findings.known().runs();
         line!(text, "\nFindings: {} ({runs} runs)", findings.len());
         for group in &findings {
             let finding = group.first;
@@ -223,9 +223,9 @@ fn findings_and_result(text: &mut String, account: &Account<'_>) {
         }
     }
 
-    let muted = result.findings.muted();
+    let muted = result.findings.known().list();
     if !muted.is_empty() {
-        line!(text, "\nKnown findings: {} ({} runs)", muted.len(), result.findings.muted_runs());
+        line!(text, "\nKnown findings: {} ({} runs)", muted.len(), result.findings.known().runs());
         for known in muted {
             let corpus = brief::known_in_corpus(result, known);
             line!(text, "  {} {:>6} runs{corpus}  {}", known.fingerprint, known.count, known.why);

@@ -27,9 +27,9 @@ use crate::system::System;
 /// Returns the system `runtime`, whose servers replicate lists of numbers and locks.
 #[must_use]
 pub fn system() -> System {
-    System::running("runtime", |schedule, options, ignored| {
+    System::running("runtime", |schedule, options| {
         let ballast = [0, 0, 3_000, 9_000][(schedule.key.k1 % 4) as usize];
         let application = sample::Sample { padding: schedule.plan.work.padding, ballast };
-        run(&application, schedule, options, ignored)
+        run(&application, schedule, options)
     })
 }

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::{
     digest::{Digest, hex},
-    oracle::{OracleId, OracleLevel, Rule, coverage::Point},
+    oracle::{OracleLevel, Rule, coverage::Point},
     outcome::{LinHow, Line, RunOptions, RunOutcome, RunStats, Verdict},
     schedule::{Schedule, plan::AxisId},
     system::System,
@@ -58,7 +58,7 @@ impl Trace {
         options: &RunOptions,
         outcome: &RunOutcome,
     ) -> Self {
-        let without: Vec<&str> = options.without.iter().map(|oracle| oracle.name()).collect();
+        let without: Vec<&str> = options.without.iter().map(|rule| rule.id()).collect();
         let oracles = match options.oracles {
             OracleLevel::None => "none",
             OracleLevel::Safety => "safety",
@@ -162,8 +162,8 @@ fn verdict(verdict: &Verdict) -> (&'static str, Option<Value>) {
         Verdict::Violation(violation) => (
             "violation",
             Some(json!({
-                "oracle": violation.oracle.name(),
-                "rule": violation.rule().id(),
+                "oracle": violation.rule.group().id(),
+                "rule": violation.rule.id(),
                 "event": violation.event,
                 "at": violation.at,
                 "node": violation.node.map(|node| node.0),
@@ -203,7 +203,7 @@ fn counts(stats: &RunStats) -> Map<String, Value> {
             .map(|(name, count)| (name.to_owned(), Value::from(*count)))
             .collect::<Map<String, Value>>()
     };
-    let checks = numbers(&mut OracleId::ALL.iter().map(|oracle| oracle.name()), &stats.checks);
+    let checks = numbers(&mut Rule::GROUPS.iter().map(|rule| rule.id()), &stats.checks);
     let marks = numbers(&mut Point::ALL.iter().map(|point| point.name()), &stats.marks);
 
     let plain = stats.named().map(|(name, count)| (name, Value::from(count)));

@@ -5,9 +5,7 @@ use raft_core::{LogIndex, NodeId, PeerStatus};
 
 use super::{Event, World, event::tie, node::host::ClientRequest, phases::Stage, queue::Class};
 use crate::{
-    oracle::{
-        Cluster, Fact, NodeFaults, NodeState, OracleId, PendingRequest, Progress, Rule, Strictness,
-    },
+    oracle::{Cluster, Fact, NodeFaults, NodeState, PendingRequest, Progress, Rule, Strictness},
     process::Standing,
     schedule::{Fault, Schedule, driver::ROOMY},
     units::Ns,
@@ -50,7 +48,7 @@ impl World<'_> {
 
         let progress = self.monitors.borrow_mut().progress.survey(self);
         if let Some(check) = progress {
-            self.watch.record(OracleId::Healthy, check);
+            self.watch.record(Rule::Healthy, check);
         }
 
         self.schedule_survey();

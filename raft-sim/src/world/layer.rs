@@ -7,22 +7,22 @@ use raft_core::{LogIndex, NodeId, SnapshotMeta};
 
 use super::World;
 use crate::{
-    layer::{CORRUPT_IMAGE, Rule, Sight, TTL_WRITES},
-    oracle::{Defect, Details, Observation, OracleId, broken, coverage::Mark},
+    layer::{CORRUPT_IMAGE, Rule as LayerRule, Sight, TTL_WRITES},
+    oracle::{Defect, Details, Observation, Rule, broken, coverage::Mark},
     process::Entry,
     schedule::plan::Plan,
     units::Ns,
     workload::kv::{Call, Command, Machine},
 };
 
-const fn oracle_of(rule: Rule) -> OracleId {
+const fn rule_of(rule: LayerRule) -> Rule {
     match rule {
-        Rule::Works => OracleId::LaneOrder,
-        Rule::SameState => OracleId::ApplyOnceInOrder,
-        Rule::Snapshots => OracleId::SnapshotAgrees,
-        Rule::Sessions => OracleId::Sessions,
-        Rule::EphemeralKeys => OracleId::EphemeralKeys,
-        Rule::Watches => OracleId::Watches,
+        LayerRule::Works => Rule::LaneOrder,
+        LayerRule::SameState => Rule::ApplyOnceInOrder,
+        LayerRule::Snapshots => Rule::SnapshotAgrees,
+        LayerRule::Sessions => Rule::Sessions,
+        LayerRule::EphemeralKeys => Rule::EphemeralKeys,
+        LayerRule::Watches => Rule::Watches,
     }
 }
 
@@ -131,7 +131,7 @@ impl World<'_> {
         self.layer_obligation().is_none()
     }
 
-    fn layer_obligation(&self) -> Option<(Rule, Details)> {
+    fn layer_obligation(&self) -> Option<(LayerRule, Details)> {
         let is_healed = |node| self.healed_nodes().any(|host| host.id == node);
         self.layer.as_ref()?.unmet_obligation(is_healed)
     }
@@ -147,16 +147,16 @@ impl World<'_> {
     /// Records a check of the layer's oracle, which failed if there is a `problem`.
     pub(super) fn record_layer_check(
         &mut self,
-        rule: Rule,
+        rule: LayerRule,
         node: Option<NodeId>,
         problem: Option<Details>,
     ) {
-        let oracle = oracle_of(rule);
+        let checked = rule_of(rule);
         let check = match (rule, problem) {
             (_, None) => Ok(()),
-            (Rule::Works, Some(details)) => Defect::StateMachineStopped.at(node, details),
-            (_, Some(details)) => broken(oracle, node, details),
+            (LayerRule::Works, Some(details)) => Defect::StateMachineStopped.at(node, details),
+            (_, Some(details)) => broken(checked, node, details),
         };
-        self.watch.record(oracle, check);
+        self.watch.record(checked, check);
     }
 }

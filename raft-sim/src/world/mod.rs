@@ -41,10 +41,10 @@ use raft_core::{LogIndex, NodeId, Options};
 
 use crate::{
     fault::fates::Fates,
-    oracle::{Monitors, OracleId, OracleLevel, OracleSetup, Oracles, RuleSet, Strictness},
+    oracle::{Monitors, OracleLevel, OracleSetup, Oracles, Rule, Strictness},
     outcome::{AxisCount, FatesMet, LinHow, RunOptions, RunOutcome, RunStats, Verdict},
     process::{
-        Effect, EntryId, Kind, Process, Snapshot,
+        Effect, EntryId, Kind, Snapshot,
         erased::{AnyMessage, Erased, ProcessFns},
     },
     schedule::{
@@ -70,28 +70,12 @@ const CHOOSE_FIRST_TARGET: u64 = 0x13;
 /// The goal of the current phase is checked at least once in this many events.
 const GOAL_CHECK_EVERY: u64 = 1024;
 
-/// Simulates `schedule` with nodes of the Raft implementation `P`, and returns the outcome.
-/// `variant` selects a variant of the implementation.
-#[must_use]
-pub fn run<P: Process>(schedule: &Schedule, options: &RunOptions, variant: u8) -> RunOutcome {
-    run_kind(
-        schedule,
-        options,
-        ProcessFns::of::<P>(),
-        Kind::of::<P>(variant),
-        RuleSet::default(),
-        None,
-    )
-}
-
-/// Runs `schedule` on processes of one `kind`, without checking the `ignored` rules. Records
-/// the run in `timeline`, if there is one.
+/// Runs `schedule` on processes of one `kind`. Records the run in `timeline`, if there is one.
 pub(crate) fn run_kind(
     schedule: &Schedule,
     options: &RunOptions,
     family: ProcessFns,
     kind: Kind,
-    ignored: RuleSet,
     timeline: Option<&mut timeline::Timeline>,
 ) -> RunOutcome {
     if let Err(impossible) = schedule.check() {
@@ -106,11 +90,10 @@ pub(crate) fn run_kind(
     }
 
     let waived = script.iter().flat_map(|(scenario, _)| script::support::ignored_rules(scenario));
-    let (oracles, rules): (Vec<_>, Vec<_>) = waived.partition(|rule| rule.is_oracle());
     let mut options = options.clone();
-    options.without.extend(oracles.iter().map(|rule| rule.oracle()));
+    options.without.extend(waived);
 
-    let mut world = World::new(schedule, &options, family, kind, ignored.with(&rules));
+    let mut world = World::new(schedule, &options, family, kind);
     world.timeline = timeline;
     match script {
         Some((scenario, continues)) => world.play(&scenario, continues),
@@ -211,7 +194,6 @@ impl<'s> World<'s> {
         options: &'s RunOptions,
         family: ProcessFns,
         kind: Kind,
-        ignored: RuleSet,
     ) -> Self {
         let plan = &schedule.plan;
         let operable = kind.promises.operable;
@@ -220,11 +202,11 @@ impl<'s> World<'s> {
         let mixes_versions = operable && plan.versions != VersionPlan::default();
         let voters: Vec<NodeId> = (1..=u64::from(plan.voters)).map(NodeId).collect();
         let fates = Fates::new(schedule, options.materialise);
-        let oracles = oracles_of(schedule, options, &kind, &voters, ignored);
+        let oracles = oracles_of(schedule, options, &kind, &voters);
 
         let is_shadowed = |n: usize| {
             options.shadow_one_in > 0
-                && oracles.is_on(OracleId::Pure)
+                && oracles.is_on(Rule::Pure)
                 && fates.choose(CHOOSE_SHADOW, n as u64, options.shadow_one_in) == 0
         };
         let hosts =
@@ -438,9 +420,9 @@ impl<'s> World<'s> {
         let mut method = LinHow::Skipped;
         let checks_history = self.options.oracles == OracleLevel::All
             && self.kind.promises.linearizable_reads
-            && self.watch.oracles.is_on(OracleId::Linearizable);
+            && self.watch.oracles.is_on(Rule::Linearizable);
         if checks_history && !matches!(verdict, Verdict::Violation(_)) {
-            checks[OracleId::Linearizable as usize] += 1;
+            checks[Rule::Linearizable as usize] += 1;
             method = self.check_epochs(previous, &mut history, &mut verdict);
         }
         if verdict == Verdict::Clean
@@ -489,7 +471,6 @@ fn oracles_of(
     options: &RunOptions,
     kind: &Kind,
     voters: &[NodeId],
-    ignored: RuleSet,
 ) -> Oracles {
     let setup = OracleSetup {
         voters,
@@ -498,8 +479,7 @@ fn oracles_of(
         level: options.oracles,
         clock_error_ppm: schedule.plan.knobs.clock_error(),
     };
-    let mut oracles =
-        Oracles::new(setup).with_liberties(kind.liberties).with_step_rules().ignoring(ignored);
+    let mut oracles = Oracles::new(setup).with_liberties(kind.liberties).with_step_rules();
 
     let confirms_reads = schedule.faults.iter().any(|timed| match &timed.fault {
         Fault::Strict { also } => also.contains(&Demand::ConfirmedReads),

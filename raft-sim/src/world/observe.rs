@@ -18,7 +18,7 @@ use super::evidence::Recorder;
 use crate::{
     digest::{Digest, hex},
     explain::evidence::{self, Evidence, Obstacles},
-    oracle::{Broken, Check, Observation, OracleId, Oracles, Violation, coverage::Mark},
+    oracle::{Broken, Check, Observation, Oracles, Rule, Violation, coverage::Mark},
     outcome::Line,
     process::{Changed, NodeView},
     units::Ns,
@@ -222,15 +222,15 @@ impl Watch {
         self.check(|| observation.node(), |oracles| oracles.watch(events, now, &observation));
     }
 
-    /// Records a check that a monitor has made for `oracle`.
-    pub(crate) fn record(&mut self, oracle: OracleId, check: Check) {
+    /// Records a check that a monitor has made for the group of `rule`.
+    pub(crate) fn record(&mut self, rule: Rule, check: Check) {
         let node = check.as_ref().err().and_then(|broken| broken.node);
-        self.check(|| node, |oracles| oracles.adopt(oracle, check));
+        self.check(|| node, |oracles| oracles.adopt(rule, check));
     }
 
     /// Records a violation that a monitor has found, unless its rule is disabled.
     pub(crate) fn report(&mut self, broken: &Broken) {
-        self.record(broken.rule.oracle(), Err(Box::new(broken.clone())));
+        self.record(broken.rule, Err(Box::new(broken.clone())));
     }
 
     /// Makes a `check` with the oracles of `node`, unless the run has already failed.

@@ -415,7 +415,7 @@ fn generated_calm_runs_have_one_leader_and_no_unknown_outcome() {
 #[test]
 fn a_layer_that_stops_breaks_a_rule_of_its_own() {
     use crate::{
-        oracle::{Rule, RuleSet},
+        oracle::Rule,
         process::{Kind, core::Core, erased::ProcessFns},
     };
 
@@ -423,7 +423,7 @@ fn a_layer_that_stops_breaks_a_rule_of_its_own() {
     let options = RunOptions::default();
     let family = ProcessFns::of::<Core>();
     let kind = Kind::of::<Core>(0);
-    let mut world = super::World::new(&schedule, &options, family, kind, RuleSet::default());
+    let mut world = super::World::new(&schedule, &options, family, kind);
 
     world.record_layer_check(
         crate::layer::Rule::Works,
@@ -431,5 +431,5 @@ fn a_layer_that_stops_breaks_a_rule_of_its_own() {
         Some(Details::quote("a gap")),
     );
 
-    assert_eq!(world.watch.violation.unwrap().rule(), Rule::StateMachineRuns);
+    assert_eq!(world.watch.violation.unwrap().rule, Rule::StateMachineRuns);
 }

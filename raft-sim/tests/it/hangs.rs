@@ -114,7 +114,7 @@ impl Watch for Listener {
     }
 
     fn found(&mut self, finding: &Finding) {
-        self.reports.push(finding.told("raft-sim"));
+        self.reports.push(finding.announcement("raft-sim"));
     }
 
     fn diverged(&mut self, seed: u64, _divergence: &Divergence) {

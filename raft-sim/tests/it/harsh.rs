@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use raft_sim::{
-    oracle::{OracleId, sometimes::Mark},
+    oracle::{Rule, sometimes::Mark},
     outcome::{RunOptions, Verdict},
     process::core::Core,
     schedule::{
@@ -105,8 +105,8 @@ fn a_correct_group_passes_the_health_and_restart_checks() {
         assert_eq!(outcome.verdict, Verdict::Clean, "seed {seed}");
 
         let checks = &outcome.stats.checks;
-        let healthy = checks[OracleId::Healthy as usize];
-        let restart = checks[OracleId::SameAfterRestart as usize];
+        let healthy = checks[Rule::Healthy as usize];
+        let restart = checks[Rule::SameAfterRestart as usize];
         assert!(healthy > 1 && restart >= u64::from(schedule.plan.voters), "{checks:?}");
     }
 }
@@ -203,7 +203,7 @@ fn running_members_are_checked_while_another_is_down() {
             let schedule = calm_with(seed, [strict(also), kill.clone()]);
             let outcome = System::of::<Core>().run(&schedule, &RunOptions::default());
             assert_eq!(outcome.verdict, Verdict::Clean, "seed {seed}");
-            *checks += outcome.stats.checks[OracleId::Healthy as usize];
+            *checks += outcome.stats.checks[Rule::Healthy as usize];
         }
     }
     assert!(checks[1] > checks[0], "{checks:?}");

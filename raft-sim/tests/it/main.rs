@@ -23,7 +23,6 @@ mod outages;
 mod own_model;
 mod own_raft;
 mod pipe;
-mod public_paths;
 mod python;
 mod recipes;
 #[cfg(feature = "recordings")]

@@ -5,7 +5,7 @@
 mod example;
 
 use raft_sim::{
-    oracle::{OracleId, sometimes::Tally},
+    oracle::{Rule, sometimes::Tally},
     outcome::{RunOptions, RunOutcome, Verdict},
     schedule::{Schedule, swarm},
     system::System,
@@ -22,9 +22,9 @@ fn run(system: &System, seed: u64) -> RunOutcome {
 }
 
 /// Returns the oracle that reports the first violation of `system`, if any seed has one.
-fn first_violation(system: &System) -> Option<OracleId> {
+fn first_violation(system: &System) -> Option<Rule> {
     (0..SEEDS).find_map(|seed| match run(system, seed).verdict {
-        Verdict::Violation(violation) => Some(violation.oracle),
+        Verdict::Violation(violation) => Some(violation.rule.group()),
         _ => None,
     })
 }
@@ -53,7 +53,7 @@ fn the_correct_core_passes_and_hits_every_reachable_coverage_point() {
 #[test]
 fn the_planted_bug_is_found() {
     let [_, careless] = example::systems();
-    assert_eq!(first_violation(&careless), Some(OracleId::LeaderCompleteness));
+    assert_eq!(first_violation(&careless), Some(Rule::LeaderCompleteness));
 }
 
 /// Without the `no_leases` deviation, the correct core would be reported for violating lease
@@ -63,5 +63,5 @@ fn a_core_without_leases_is_not_held_to_them() {
     let [small, _] = example::systems();
     let mut leases = small;
     leases.liberties.no_leases = false;
-    assert_eq!(first_violation(&leases), Some(OracleId::LeaseBound));
+    assert_eq!(first_violation(&leases), Some(Rule::LeaseBound));
 }

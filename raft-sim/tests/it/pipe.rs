@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use raft_sim::{
     fuzz::fingerprint,
-    oracle::{OracleId, Violation},
+    oracle::{Rule, Violation},
     outcome::{RunOptions, RunOutcome, Verdict},
     pipe,
     schedule::swarm,
@@ -43,7 +43,7 @@ fn a_core_in_another_language_runs_like_any_other() {
     let Verdict::Violation(found) = run(&careless, 16).verdict else {
         panic!("the planted bug was not found")
     };
-    assert_eq!(found.oracle, OracleId::LeaderCompleteness);
+    assert_eq!(found.rule.group(), Rule::LeaderCompleteness);
 }
 
 /// Returns the Python example with `old` replaced by `new`, or `None` if Python is not installed.

@@ -3,7 +3,7 @@
 use std::fs;
 
 use raft_sim::{
-    oracle::OracleId,
+    oracle::Rule,
     outcome::{Line, RunOptions, Verdict},
     schedule::{Schedule, swarm},
     story::{self, Detail, Failure, cluster::Cluster},
@@ -84,7 +84,7 @@ fn a_reply_that_waited_for_the_disk_is_shown_with_its_request() {
         trace_of_n3(&[("boot", json!({})), ("deliver", received), ("write-done", done)]);
 
     let reason = "n3 acknowledges up to 1 to n2".to_owned();
-    let failure = Failure { oracle: Some(OracleId::PersistBeforeSend), event: 2, reason };
+    let failure = Failure { rule: Some(Rule::PersistBeforeSend), event: 2, reason };
     let explanation = story::story(&schedule, &lines, Some(&failure), Detail::Short);
     assert!(explanation.contains("n3 receives from n2 (term 2): a heartbeat"), "{explanation}");
     assert!(explanation.contains("not on its sender's disk"), "{explanation}");
@@ -245,8 +245,8 @@ fn the_steps_of_an_explanation_do_not_depend_on_the_wording_of_its_violation() {
         let (schedule, trace, violation) = failures.next().unwrap();
 
         let steps = |reason: &str| {
-            let oracle = Some(violation.oracle);
-            let failure = Failure { oracle, event: violation.event, reason: reason.to_owned() };
+            let rule = Some(violation.rule);
+            let failure = Failure { rule, event: violation.event, reason: reason.to_owned() };
             let text = story::story(&schedule, &trace, Some(&failure), Detail::Short);
             text.split_once("BROKEN").unwrap().0.to_owned()
         };

@@ -5,7 +5,7 @@ use std::fs;
 use raft_sim::{
     exit::Exit,
     fuzz::Stop,
-    oracle::OracleId,
+    oracle::Rule,
     report::{account::Account, junit, read},
 };
 
@@ -17,7 +17,7 @@ const KNOWN: &str = r#"7b7b6200 = "voters do not compare logs""#;
 #[test]
 fn a_campaign_that_checks_no_rule_does_not_pass() {
     let dir = tempfile::tempdir().unwrap();
-    let all: Vec<&str> = OracleId::ALL.iter().map(|oracle| oracle.name()).collect();
+    let all: Vec<&str> = Rule::GROUPS.iter().map(|group| group.id()).collect();
     let fuzz = format!("fuzz --system naive --runs 2 --without-oracle {}", all.join(","));
 
     let ran = run(dir.path(), &fuzz);

@@ -359,7 +359,7 @@ fn merging_does_not_group_findings_that_were_not_shrunk() {
 
     // Findings of this rule are grouped by their messages once they are shrunk.
     let mut first = at(&report, "/findings/0").clone();
-    first["oracle"] = json!("election-safety");
+    first["rule"] = json!("election-safety");
     let mut second = first.clone();
     second["fingerprint"] = json!("0123abcd");
     report["findings"] = json!([first, second]);

@@ -96,7 +96,7 @@ fn first_failure(system: &System, mut seeds: Range<u64>) -> Option<String> {
         let schedule = swarm::schedule(swarm::plan("mixed", seed).unwrap(), seed, system.name);
         match guard::run(system, &schedule, &options).map(|outcome| outcome.verdict) {
             Ok(Verdict::Violation(violation)) => {
-                Some(format!("{}: {}", violation.rule(), violation.reason))
+                Some(format!("{}: {}", violation.rule, violation.reason))
             }
             Ok(_) => None,
             Err(crash) => Some(format!("{}: {}", crash.file.display(), crash.message)),

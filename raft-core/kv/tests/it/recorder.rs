@@ -10,7 +10,7 @@ use std::{
 use raft_core::{NodeId, driver::recording::Part, rsm::machines::KvCommand};
 use raft_kv::{children::Children, client::retry};
 use raft_sim::{
-    oracle::{OracleId, OracleLevel},
+    oracle::{Rule, OracleLevel},
     outcome::Verdict,
     recording::{Imported, import},
     story::{Detail, explain},
@@ -146,7 +146,7 @@ fn disks_that_lose_synced_writes_are_named() {
     let Verdict::Violation(violation) = &imported.outcome.verdict else {
         panic!("{:?}", imported.outcome.verdict);
     };
-    assert_eq!(violation.oracle, OracleId::PersistBeforeSend, "{}", violation.reason);
+    assert_eq!(violation.rule, Rule::PersistBeforeSend, "{}", violation.reason);
     assert!(violation.reason.contains("its disk acknowledged"), "{}", violation.reason);
 
     let explanation = explain(&imported.trace(), Detail::Short).unwrap();

@@ -5,7 +5,6 @@
 //! specifies the protocol.
 
 mod child;
-mod frozen;
 mod parse;
 
 use std::{
@@ -16,12 +15,11 @@ use std::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use raft_json::{Value, json};
 
+pub(crate) use self::child::end_all;
 use self::{
     child::ChildProcess,
-    frozen::{REQUEST, RESPONSE},
     parse::{Fields, Greeting, Parsed, list, object},
 };
-pub(crate) use self::{child::end_all, frozen::frozen_wording};
 use crate::{host::*, process::Kind, system::System, units::Ns};
 
 /// Returns the system that runs `command` as a child process. The command is split into words by
@@ -45,7 +43,9 @@ pub fn system(command: &str) -> Result<System, String> {
 fn parse_response<T>(line: &[u8], read: impl FnOnce(&mut Fields) -> Parsed<T>) -> Parsed<T> {
     let value = raft_json::from_slice(line).map_err(|error| error.to_string());
     let parsed = value.and_then(|value| object(value, read));
-    parsed.map_err(|reason| format!("{reason}{RESPONSE}{:.300}", String::from_utf8_lossy(line)))
+    parsed.map_err(|reason| {
+        format!("{reason}, in the response {:.300}", String::from_utf8_lossy(line))
+    })
 }
 
 /// The child process that serves all nodes of one run. It is killed when its last node is dropped.
@@ -136,7 +136,8 @@ impl PipeNode {
             if let Some(fields) = request.as_object_mut() {
                 fields.shift_remove("now");
             }
-            self.work.push(Work::Halt(format!("{reason}{REQUEST}{:.300}", request.to_string())));
+            let reason = format!("{reason}; the request was {:.300}", request.to_string());
+            self.work.push(Work::Halt(reason));
             None
         })
     }

@@ -44,7 +44,7 @@ impl Circumstance {
         let is = |defect: Defect| defect.describes(&failure.reason);
         let compares_nodes = || nodes_in(&failure.claim()).len() > 1;
 
-        match failure.rule()? {
+        match failure.rule? {
             Rule::NothingLost if failure.reason.contains(NEVER_APPLIED) => Some(Self::Overwritten),
             Rule::ApplyOnceInOrder if is(Defect::ReplicasDiffer) => Some(Self::OtherEntry),
             Rule::ApplyOnceInOrder if compares_nodes() => Some(Self::Restored),
@@ -61,13 +61,12 @@ impl Circumstance {
     }
 
     /// Returns the words that say whether this circumstance holds for the `failure` in the trace
-    /// `lines`. There are words in either case, because the ID without them is that of 0.1.2, which
-    /// mutes both cases.
+    /// `lines`.
     pub(crate) fn words(self, failure: &Failure, lines: &[Line]) -> [String; 2] {
         [self.name().to_owned(), self.holds(failure, lines).to_string()]
     }
 
-    /// Returns the name from which finding IDs are derived. It must never be changed.
+    /// Returns the name from which finding IDs are derived.
     const fn name(self) -> &'static str {
         match self {
             Self::Overwritten => "overwritten",
@@ -149,7 +148,7 @@ mod tests {
     use super::{Circumstance, Failure};
     use crate::{
         explain::evidence::{self, Evidence, Topic},
-        oracle::OracleId,
+        oracle::Rule,
         outcome::Line,
     };
 
@@ -191,9 +190,9 @@ mod tests {
         }
 
         /// Returns whether the `expected` circumstance holds for a violation at the end.
-        fn holds(&self, expected: Circumstance, oracle: OracleId, reason: &str) -> bool {
+        fn holds(&self, expected: Circumstance, rule: Rule, reason: &str) -> bool {
             let event = self.0.len() as u64;
-            let failure = Failure { oracle: Some(oracle), event, reason: reason.to_owned() };
+            let failure = Failure { rule: Some(rule), event, reason: reason.to_owned() };
             assert_eq!(Circumstance::relevant_to(&failure), Some(expected));
             expected.holds(&failure, &self.0)
         }
@@ -210,7 +209,7 @@ mod tests {
             let reason = format!(
                 "operation 7 was acknowledged at index {index}, but no node has applied it"
             );
-            trace.holds(Circumstance::Overwritten, OracleId::NothingLost, &reason)
+            trace.holds(Circumstance::Overwritten, Rule::NothingLost, &reason)
         };
 
         assert!(at(2));
@@ -224,7 +223,7 @@ mod tests {
                 "state machines behave differently: from the same state, n1 applied the end of \
                  session 3 at index 8, but n2 applied operation 7 at index {index}"
             );
-            started().holds(Circumstance::OtherEntry, OracleId::ApplyOnceInOrder, &reason)
+            started().holds(Circumstance::OtherEntry, Rule::ApplyOnceInOrder, &reason)
         };
 
         assert!(second_at(17));
@@ -241,7 +240,7 @@ mod tests {
                 .step(2, "boot", &log, applied)
                 .step(2, "apply-done", &log, 3);
             let reason = "the state of n2 at 3 is another one than that of n1";
-            trace.holds(Circumstance::Restored, OracleId::ApplyOnceInOrder, reason)
+            trace.holds(Circumstance::Restored, Rule::ApplyOnceInOrder, reason)
         };
 
         assert!(restarted_at(2));
@@ -252,7 +251,7 @@ mod tests {
     fn outdated_voters_depend_on_whether_a_snapshot_was_installed_since_the_start() {
         let is_installed = |trace: &Trace| {
             let reason = "voters differ from the log: n2 uses the voters n1, n2, n3";
-            trace.holds(Circumstance::Installed, OracleId::ConfigurationSafety, reason)
+            trace.holds(Circumstance::Installed, Rule::ConfigurationSafety, reason)
         };
         let text = "tells its state machine to install the snapshot at index 2".to_owned();
         let install = Evidence::Output { n: 2, topic: Topic::Snapshot, text };
@@ -270,7 +269,7 @@ mod tests {
         let at = |index: u64| {
             let reason =
                 format!("label decreased: n1 applied entry {index} with label 0 after label 24");
-            trace.holds(Circumstance::OpensTerm, OracleId::LaneOrder, &reason)
+            trace.holds(Circumstance::OpensTerm, Rule::LabelsMonotone, &reason)
         };
 
         assert!(at(2));
@@ -282,7 +281,7 @@ mod tests {
         let with_applied = |applied: u64| {
             let trace = started().step(1, "apply-done", &[1, 1], applied);
             let reason = "requested snapshot not taken: n1 accepted a request for a snapshot";
-            trace.holds(Circumstance::Unapplied, OracleId::Healthy, reason)
+            trace.holds(Circumstance::Unapplied, Rule::RequestedSnapshotTaken, reason)
         };
 
         assert!(with_applied(1));
@@ -295,7 +294,7 @@ mod tests {
             let trace =
                 Trace::default().boot_with_voters(1, "n1 and n2").boot_with_voters(2, voters);
             let reason = "membership change loses the quorum: n1 agreed to take the vote from n3";
-            trace.holds(Circumstance::UninformedVoter, OracleId::LaneOrder, reason)
+            trace.holds(Circumstance::UninformedVoter, Rule::UnsafeChangeRejected, reason)
         };
 
         assert!(known_to_n2("n1"));

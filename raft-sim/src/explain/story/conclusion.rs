@@ -44,7 +44,7 @@ pub(super) fn of(failure: &Failure, findings: &Findings<'_>, history: &History<'
 
     let mut text = String::new();
     let mut parts = Vec::new();
-    if let Some(id) = failure.rule() {
+    if let Some(id) = failure.rule {
         let rule = rules::describe(id);
         add(&mut text, &format!("BROKEN: {}.", rule.broken));
         parts.push(("Rule:", format!("{}\n({}; {})", rule.words, id.id(), rule.source)));
@@ -103,7 +103,7 @@ fn of_stall(
     due.retain(|line| !line.is_empty());
 
     let mut stuck: Vec<String> = findings.unfinished.iter().map(|work| work.text.clone()).collect();
-    let awaits_writes = matches!(failure.rule(), Some(Rule::Live | Rule::ProgressUnderFaults));
+    let awaits_writes = matches!(failure.rule, Some(Rule::Live | Rule::ProgressUnderFaults));
     if awaits_writes
         && !is_in_outage
         && let Some(last) = history.commits.last()

@@ -5,24 +5,21 @@ use std::collections::BTreeSet;
 use super::{
     actions::{Action, Kind, Narrator},
     facts::HAS_NOT,
-    flaws,
     focus::Focus,
-    groups, logs,
+    groups,
     mentions::subject_in,
     stall::{Excused, Stall},
     words,
 };
 use crate::{
     explain::evidence::{self, Evidence, Overdue, Topic},
-    oracle::{Defect, OracleId, Rule, Subject},
+    oracle::{Defect, Rule, Subject, Violation},
     outcome::Line,
     units::Ns,
 };
 
 /// The number of election timeouts by which the detection of a lack of progress can lag.
 const LATE_FAULT_TIMEOUTS: u64 = 4;
-/// The number of words about an entry that went into a finding ID of 0.1.2.
-const ENTRY_WORDS: usize = 4;
 /// The defects of idling, which are found while the group may still work. Their messages name the
 /// cause, and the state of the nodes is an accident.
 const FOUND_WHILE_WORKING: [Defect; 2] = [Defect::IdleWhileLagging, Defect::IdleGroupSlow];
@@ -30,8 +27,8 @@ const FOUND_WHILE_WORKING: [Defect; 2] = [Defect::IdleWhileLagging, Defect::Idle
 /// The failure that an explanation leads up to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// The oracle that reported the violation, or `None` if the system panicked or hung.
-    pub oracle: Option<OracleId>,
+    /// The rule that was broken, or `None` if the system panicked or hung.
+    pub rule: Option<Rule>,
     /// The number of the event at which the failure was detected.
     pub event: u64,
     /// The failure message.
@@ -42,47 +39,29 @@ pub struct Failure {
 pub(crate) enum Cause {
     /// The names of the mistakes in the first step that Raft does not allow.
     Step(Signature),
-    /// No step is known to be wrong.
-    Circumstances(Signature),
+    /// The words that describe a run in which no step is known to be wrong.
+    Circumstances(Vec<String>),
 }
 
-/// The words that identify a failure, from which its finding IDs are derived.
-#[derive(Debug, Default)]
+/// The words that identify a failure, from which its finding ID is derived.
+#[derive(Debug)]
 pub(crate) struct Signature {
     pub(crate) words: Vec<String>,
-    /// The [twin](Rule::twin) that goes into the current ID instead of the violated rule.
+    /// The [twin](Rule::twin) that goes into the ID instead of the violated rule.
     pub(crate) twin_rule: Option<Rule>,
-    /// The words of 0.1.2, apart from `files`. They must never change, because users have stored
-    /// the IDs.
-    pub(crate) released: Vec<String>,
-    /// The kinds of unsynced files that the end of the trace names. They do not identify the cause,
-    /// because a correct server also has such files at most times.
-    pub(crate) files: Vec<String>,
 }
 
-impl Signature {
-    pub(crate) const fn new(words: Vec<String>, released: Vec<String>) -> Self {
-        Self { words, twin_rule: None, released, files: Vec::new() }
-    }
-
-    /// Returns a signature that is the same as in 0.1.2.
-    pub(crate) fn unchanged(words: Vec<String>) -> Self {
-        Self::new(words.clone(), words)
-    }
-
-    pub(crate) fn followed_by(mut self, other: Self) -> Self {
-        self.words.extend(other.words);
-        self.released.extend(other.released);
-        self.files.extend(other.files);
-        self
+impl From<&Violation> for Failure {
+    fn from(violation: &Violation) -> Self {
+        Self {
+            rule: Some(violation.rule),
+            event: violation.event,
+            reason: violation.reason.clone(),
+        }
     }
 }
 
 impl Failure {
-    pub(super) fn rule(&self) -> Option<Rule> {
-        Some(Rule::broken_by(self.oracle?, &self.reason))
-    }
-
     /// Returns what the failure at the end of the trace `lines` is about.
     pub(super) fn subject(&self, lines: &[Line]) -> Subject {
         let mut facts = lines.last().into_iter().flat_map(|line| evidence::of(&line.rest));
@@ -128,13 +107,13 @@ impl Failure {
     pub(super) fn is_found_late(&self) -> bool {
         use Rule as R;
         self.is_stall()
-            || matches!(self.rule(), Some(R::SameAfterRestart | R::Linearizable | R::Watches))
+            || matches!(self.rule, Some(R::SameAfterRestart | R::Linearizable | R::Watches))
     }
 
     /// Returns whether the failure is a lack of progress.
     pub(crate) fn is_stall(&self) -> bool {
         let has_stopped = self.reason.contains("stopped on an intact disk");
-        !has_stopped && self.rule().is_some_and(Rule::is_liveness)
+        !has_stopped && self.rule.is_some_and(Rule::is_liveness)
     }
 
     /// Returns `lines` up to the failure.
@@ -147,7 +126,7 @@ impl Failure {
     /// stuck.
     pub(super) fn causes<'a>(&self, lines: &'a [Line], election_ns: Ns) -> &'a [Line] {
         let past = self.past(lines);
-        if self.rule() != Some(Rule::ProgressUnderFaults) {
+        if self.rule != Some(Rule::ProgressUnderFaults) {
             return past;
         }
 
@@ -168,69 +147,47 @@ impl Failure {
             self.past(lines).iter().flat_map(|line| narrator.next(line)).collect();
         if let Some(first) = actions.iter().find(|action| action.flaw.is_some()) {
             let step = actions.iter().filter(|action| action.position == first.position);
-            let names = step.filter_map(|action| action.flaw);
-            let released = names.clone().map(flaws::released_name);
-            let signature = Signature::new(sorted(names), sorted(released));
+            let words = sorted(step.filter_map(|action| action.flaw));
 
             // One rule counts the votes that have arrived, and its twin those that are durable.
             let lacks_votes =
                 |rule: &Rule| first.kind == Kind::Win && *rule == Rule::OnlyVotersCount;
-            let twin_rule = self.rule().filter(lacks_votes).and_then(Rule::twin);
-            return Cause::Step(Signature { twin_rule, ..signature });
+            let twin_rule = self.rule.filter(lacks_votes).and_then(Rule::twin);
+            return Cause::Step(Signature { words, twin_rule });
         }
 
         if self.is_stall() {
-            return Cause::Circumstances(self.stall_signature(&narrator, &actions, lines));
+            return Cause::Circumstances(self.stall_words(&narrator, &actions, lines));
         }
-        Cause::Circumstances(self.circumstances(&narrator, &actions).unwrap_or_default())
+        Cause::Circumstances(Vec::from_iter(self.omission_of_stale_read(&actions)))
     }
 
-    /// Returns what identifies a failure other than a stall in which no step is known to be wrong.
-    fn circumstances(&self, narrator: &Narrator<'_>, actions: &[Action]) -> Option<Signature> {
-        // The IDs of 0.1.2 were derived from the message, because its traces state no subject.
-        let focus = Focus::on(subject_in(self));
-        if self.rule() == Some(Rule::ReadFreshness) {
-            let release = actions
-                .iter()
-                .rfind(|action| action.topic == Topic::Read && focus.has_entry(action))?;
-            let (_, omission) = release.text.split_once(HAS_NOT)?;
-            return Some(Signature::unchanged(vec![omission.to_owned()]));
-        }
-
-        if let Some(last) = actions.last()
-            && last.kind == Kind::Output
-            && last.topic == Topic::Files
-        {
-            let files = words::file_kinds(&last.text);
-            return Some(Signature { files, ..Signature::default() });
-        }
-
-        if self.rule() != Some(Rule::ApplyOnceInOrder) {
+    /// Returns what the node had failed to do when it released a stale read, if this failure is one.
+    fn omission_of_stale_read(&self, actions: &[Action]) -> Option<String> {
+        if self.rule != Some(Rule::ReadFreshness) {
             return None;
         }
-        Some(Signature::new(Vec::new(), self.named_entry(narrator)?))
+
+        let focus = Focus::on(subject_in(self));
+        let release = actions
+            .iter()
+            .rfind(|action| action.topic == Topic::Read && focus.has_entry(action))?;
+        let (_, omission) = release.text.split_once(HAS_NOT)?;
+        Some(omission.to_owned())
     }
 
-    /// Returns what identifies the stall at the end of `lines`. The `narrator` has told the `actions`
-    /// of the main group.
-    fn stall_signature(
+    /// Returns the words that identify the stall at the end of `lines`. The `narrator` has told the
+    /// `actions` of the main group.
+    fn stall_words(
         &self,
         narrator: &Narrator<'_>,
         actions: &[Action],
         lines: &[Line],
-    ) -> Signature {
-        let words = match self.subject(lines).group {
+    ) -> Vec<String> {
+        match self.subject(lines).group {
             Some(name) => self.stall_words_in_group(lines, &name).unwrap_or_default(),
-            None => diagnose(narrator, actions, self.stall_start(actions)).words,
-        };
-
-        // 0.1.2 measured every stall from the healing, and diagnosed none whose message names a
-        // group.
-        let released = match subject_in(self).group {
-            Some(_) => Vec::new(),
-            None => diagnose(narrator, actions, last_time_of(Kind::Heal, actions)).released,
-        };
-        Signature::new(words, released)
+            None => diagnose(narrator, actions, self.stall_start(actions)),
+        }
     }
 
     /// Returns the words that identify a stall of the group `name`, or `None` if its message is
@@ -244,34 +201,19 @@ impl Failure {
         let mut narrator = Narrator::new(None);
         let actions: Vec<Action> =
             self.past(&lines).iter().flat_map(|line| narrator.next(line)).collect();
-        Some(diagnose(&narrator, &actions, self.stall_start(&actions)).words)
+        Some(diagnose(&narrator, &actions, self.stall_start(&actions)))
     }
 
     /// Returns the time from which the cluster had to make the progress that is missing. Earlier
     /// progress would hide the missing step.
     pub(super) fn stall_start(&self, actions: &[Action]) -> Ns {
-        let is_under_faults = self.rule() == Some(Rule::ProgressUnderFaults);
+        let is_under_faults = self.rule == Some(Rule::ProgressUnderFaults);
         last_time_of(if is_under_faults { Kind::Commit } else { Kind::Heal }, actions)
-    }
-
-    /// Returns the first words that describe the entry that the message names, unless it is a
-    /// client's. Only the IDs of 0.1.2 depend on them, because a difference between replicas shows
-    /// at whichever entry comes next.
-    fn named_entry(&self, narrator: &Narrator<'_>) -> Option<Vec<String>> {
-        let index = *subject_in(self).entries.first()?;
-        let term = logs::term_at(&narrator.known.committed, index);
-        let (topic, text) = narrator.known.entries.get(&(index, term))?;
-        if matches!(topic, Topic::Client | Topic::Session) {
-            return None;
-        }
-        Some(
-            words::without_numbers(text).into_iter().take(ENTRY_WORDS).map(str::to_owned).collect(),
-        )
     }
 }
 
 /// Returns what identifies the lack of progress since `start`.
-fn diagnose(narrator: &Narrator<'_>, actions: &[Action], start: Ns) -> Signature {
+fn diagnose(narrator: &Narrator<'_>, actions: &[Action], start: Ns) -> Vec<String> {
     let stall = Stall::of(narrator, actions, start, &Excused::default());
     stall.map(|stall| stall.signature).unwrap_or_default()
 }

@@ -11,13 +11,9 @@ use super::{
 };
 use crate::explain::evidence::{Field, Message};
 
-const WIN_WITH_MINORITY: &str = "win-with-minority";
-const WIN_WITHOUT_JOINT_MAJORITY: &str = "win-without-joint-majority";
-const WIN_WITH_REJECTION: &str = "win-with-rejection";
-
 /// A step that Raft does not allow.
 pub(super) struct Flaw {
-    /// The kind of mistake. Finding IDs are derived from it, so it must never be reworded.
+    /// The kind of mistake. Finding IDs are derived from it.
     pub(super) name: &'static str,
     /// The facts that make the step wrong, as the end of the sentence that describes the step.
     pub(super) clause: String,
@@ -25,16 +21,6 @@ pub(super) struct Flaw {
 
 fn flaw(name: &'static str, clause: String) -> Option<Flaw> {
     Some(Flaw { name, clause })
-}
-
-/// Returns the name that 0.1.2 gave to the mistake `name`.
-pub(super) fn released_name(name: &'static str) -> &'static str {
-    match name {
-        WIN_WITH_MINORITY | WIN_WITHOUT_JOINT_MAJORITY | WIN_WITH_REJECTION => {
-            "win-without-majority"
-        }
-        _ => name,
-    }
 }
 
 pub(super) fn is_majority(voters: &[Vec<u64>], nodes: &[u64]) -> bool {
@@ -168,16 +154,16 @@ impl Step<'_> {
 
         if voters.chunks(1).any(|half| is_majority(half, votes)) {
             let clause = format!("{clause}; it needs a majority of both");
-            return Flaw { name: WIN_WITHOUT_JOINT_MAJORITY, clause };
+            return Flaw { name: "win-without-joint-majority", clause };
         }
 
         let rejections = self.known.rejections(self.n, self.now.term);
         if self.is_enough(&[votes, &rejections].concat()) {
             let rejecting = words::nodes(&rejections);
             let clause = format!("{clause}; {rejecting} responded, but rejected the request");
-            return Flaw { name: WIN_WITH_REJECTION, clause };
+            return Flaw { name: "win-with-rejection", clause };
         }
-        Flaw { name: WIN_WITH_MINORITY, clause }
+        Flaw { name: "win-with-minority", clause }
     }
 
     /// Describes the evidence by which a leader committed new entries, and checks it.

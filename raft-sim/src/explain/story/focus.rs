@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     explain::evidence::Topic,
-    oracle::{OracleId, Subject},
+    oracle::{Rule, Subject},
 };
 
 /// The words that precede a log index in the text of an output.
@@ -90,7 +90,7 @@ impl Focus {
             self.nodes.push(last.node);
         }
 
-        if failure.oracle == Some(OracleId::LeaderCompleteness) {
+        if failure.rule.map(Rule::group) == Some(Rule::LeaderCompleteness) {
             // The oracle names the last committed entry, but the first missing one is the cause.
             let log = self.nodes.first().map(|n| narrator.cluster.node(*n).log).unwrap_or_default();
             self.entries =

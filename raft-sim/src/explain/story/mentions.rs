@@ -43,7 +43,7 @@ const INDEX_MARKERS: &[&str] =
 pub(super) fn subject_in(failure: &Failure) -> Subject {
     let claim = failure.claim();
     let mut nodes = nodes_in(&claim);
-    let Some(rule) = failure.rule() else {
+    let Some(rule) = failure.rule else {
         // A panic message is arbitrary text, so use only the node name at its start.
         nodes.truncate(1);
         return Subject { nodes, ..Subject::default() };

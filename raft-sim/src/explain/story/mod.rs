@@ -83,7 +83,7 @@ pub(crate) use failure::{Cause, Signature};
 use sentences::{add, sentence};
 
 use crate::{
-    oracle::{OracleId, Rule},
+    oracle::Rule,
     outcome::{Line, RunOutcome, Verdict},
     schedule::{ClientOp, Schedule},
     system::HANGS,
@@ -142,13 +142,9 @@ fn describe_statistics(outcome: &RunOutcome) -> String {
 #[must_use]
 pub fn of_failure(schedule: &Schedule, outcome: &RunOutcome) -> Option<String> {
     let failure = match &outcome.verdict {
-        Verdict::Violation(violation) => Failure {
-            oracle: Some(violation.oracle),
-            event: violation.event,
-            reason: violation.reason.clone(),
-        },
+        Verdict::Violation(violation) => Failure::from(violation),
         Verdict::Panic { message, node, event, .. } => {
-            Failure { oracle: None, event: *event, reason: panic_reason(message, *node) }
+            Failure { rule: None, event: *event, reason: panic_reason(message, *node) }
         }
         _ => return None,
     };
@@ -206,7 +202,7 @@ pub(crate) fn explanation(trace: &Trace, detail: Detail) -> Option<Explanation<'
 
 /// Returns the rule that the run of `trace` broke, if it broke one.
 pub(crate) fn broken_rule(trace: &Trace) -> Option<Rule> {
-    failure_in(trace)?.rule()
+    failure_in(trace)?.rule
 }
 
 /// Extracts the failure from the footer of `trace`, if the run failed.
@@ -216,7 +212,8 @@ fn failure_in(trace: &Trace) -> Option<Failure> {
     let text = |name: &str| field(name).and_then(Value::as_str).unwrap_or_default();
 
     matches!(trace.footer.verdict.as_str(), "violation" | "panic").then(|| Failure {
-        oracle: OracleId::ALL.iter().copied().find(|id| id.name() == text("oracle")),
+        // The oldest traces name only the group.
+        rule: Rule::from_id(text("rule")).or_else(|| Rule::from_id(text("oracle"))),
         event: field("event").and_then(Value::as_u64).unwrap_or(trace.footer.events),
         reason: match field("node").and_then(Value::as_u64) {
             Some(node) if field("message").is_some() => panic_reason(text("message"), node),
@@ -465,10 +462,10 @@ pub fn verdict(verdict: &Verdict) -> String {
         Verdict::Excused(why) => format!("Excused from a liveness check: {why}"),
         Verdict::Violation(violation) => {
             let node = violation.node.map(|node| format!(" at {node}")).unwrap_or_default();
-            // A stored finding keeps its verdict if a forbidden step now precedes its damage.
-            let rule = match violation.rule() {
+            // A forbidden step is named together with the rule that it endangers.
+            let rule = match violation.rule {
                 step if Rule::OF_STEPS.contains(&step) => {
-                    format!("{} ({step})", Rule::of(violation.oracle))
+                    format!("{} ({step})", step.group())
                 }
                 rule => rule.to_string(),
             };

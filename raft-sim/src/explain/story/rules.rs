@@ -1,38 +1,29 @@
 //! The text that explanations and reports print for each rule.
 
-use crate::oracle::{OracleId, Rule as RuleId};
+use crate::oracle::Rule;
 
-/// The description of one rule. The rule itself is identified by an
-/// [`oracle::Rule`](crate::oracle::Rule).
+/// The description of one rule.
 #[derive(Clone, Copy, Debug)]
-pub struct Rule {
+pub struct Description {
     /// A summary of a violation, worded to complete "In N runs, …". For example, "a node voted twice
     /// in one term".
-    #[doc(alias = "summary")]
     pub broken: &'static str,
     /// The statement of the rule, which is one sentence about what must hold.
-    #[doc(alias = "statement")]
     pub words: &'static str,
     /// Where the rule is defined. Sections and figures refer to Ongaro's thesis (2014).
     pub source: &'static str,
 }
 
-/// Returns the description of the rule that has the same id as `oracle`.
-#[must_use]
-pub const fn rule_of(oracle: OracleId) -> Rule {
-    describe(RuleId::of(oracle))
-}
-
 /// Returns the description of `rule`.
 #[must_use]
-pub const fn describe(rule: RuleId) -> Rule {
+pub const fn describe(rule: Rule) -> Description {
     let (summary, source) = summary_and_source(rule);
-    Rule { broken: summary, words: rule.statement(), source }
+    Description { broken: summary, words: rule.statement(), source }
 }
 
 /// Returns the texts for [`Rule::broken`] and [`Rule::source`], in that order.
-const fn summary_and_source(rule: RuleId) -> (&'static str, &'static str) {
-    use RuleId as R;
+const fn summary_and_source(rule: Rule) -> (&'static str, &'static str) {
+    use Rule as R;
     match rule {
         R::ElectionSafety => ("two leaders were elected in one term", "thesis §3.4, Fig. 3.2"),
         R::OneVotePerTerm => ("a node voted twice in one term", "thesis §3.4 and §3.8"),

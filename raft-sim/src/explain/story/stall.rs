@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use super::{
     actions::{Action, Kind, NO_NODE, Narrator},
     cluster::NodeNow,
-    failure::Signature,
     flaws::is_majority,
     history::History,
     logs,
@@ -68,7 +67,7 @@ pub(super) struct Stall {
     /// The steps that were due, one per line. It is empty if none is known.
     pub(super) expected: String,
     /// The circumstances that identify the stall. Finding IDs are derived from them.
-    pub(super) signature: Signature,
+    pub(super) signature: Vec<String>,
     /// The client operations that have been pending for long.
     pub(super) pending: Vec<u64>,
     /// The start of the second half of the time in which the cluster had to make progress.
@@ -216,7 +215,7 @@ fn pending_calls(actions: &[Action], from: Ns, until: Ns) -> Vec<&Action> {
 struct Diagnosis {
     nodes: Vec<u64>,
     expected: String,
-    signature: Signature,
+    signature: Vec<String>,
 }
 
 /// Diagnoses a `leader` whose followers keep up, which leaves only the calls to blame: those that are
@@ -224,7 +223,7 @@ struct Diagnosis {
 fn unanswered(leader: u64, pending: &[&Action], recent: &[Action]) -> Diagnosis {
     let lines: Vec<String> =
         pending.iter().map(|call| format!("this call had to end: {}", call.text)).collect();
-    let signature = Signature::new(usual_error(recent), Vec::new());
+    let signature = usual_error(recent);
     Diagnosis { nodes: vec![leader], expected: lines.join("\n"), signature }
 }
 
@@ -297,7 +296,7 @@ fn peers_by_lag<'a>(
 /// A step that is missing at `node`.
 struct MissingStep {
     node: u64,
-    /// The kind of step. Finding IDs are derived from it, so it must never be reworded.
+    /// The kind of step. Finding IDs are derived from it.
     name: &'static str,
     expected: String,
 }
@@ -316,14 +315,6 @@ impl MissingStep {
         if replication(narrator, leader, self.node).contains(NEW_DISK_MARK) {
             words.push("new disk".to_owned());
         }
-        words
-    }
-
-    /// Returns the words that identified this step under `leader` in 0.1.2.
-    fn released_words(&self, narrator: &Narrator<'_>, leader: u64) -> Vec<String> {
-        let mode = replication(narrator, leader, self.node).split(',').next().unwrap_or_default();
-        let mut words = unusual(narrator, self.node);
-        words.push(mode.to_owned());
         words
     }
 }
@@ -387,8 +378,7 @@ fn stuck_under_leader(
     let known = &narrator.known;
     peers.retain(|peer| known.meaning(n, Field::Replication(peer.id)) == Meaning::Replicating);
     let at_plain_peer = missing_step(n, leader, &peers, recent).filter(|step| step.node != n);
-    let words = at_plain_peer.as_ref().unwrap_or(&step).words(narrator, n);
-    let signature = Signature::new(words, step.released_words(narrator, n));
+    let signature = at_plain_peer.as_ref().unwrap_or(&step).words(narrator, n);
 
     let MissingStep { node, expected, .. } = step;
     let nodes = if node == n { vec![n] } else { vec![n, node] };
@@ -410,14 +400,12 @@ fn leaderless(narrator: &Narrator<'_>, actions: &[Action], excused: &Excused) ->
     let claim = |n: u64, node: &NodeNow| {
         (logs::last_position(&node.log), node.role != "Follower", !has_role(n, Meaning::Witness))
     };
-    // Among equals, a voter had to win. 0.1.2 could also blame a learner or a removed node.
-    let (&n, best) = (running.clone())
-        .max_by_key(|(n, node)| (claim(**n, node), has_role(**n, Meaning::Voter)))?;
-    let (&released_n, released_best) = running.max_by_key(|(n, node)| claim(**n, node))?;
+    // Among equals, a voter had to win.
+    let (&n, best) =
+        running.max_by_key(|(n, node)| (claim(**n, node), has_role(**n, Meaning::Voter)))?;
 
-    let mut words = election_state(narrator, n, best);
-    words.push(election_obstacle(narrator, actions, n, best).to_owned());
-    let signature = Signature::new(words, election_state(narrator, released_n, released_best));
+    let mut signature = election_state(narrator, n, best);
+    signature.push(election_obstacle(narrator, actions, n, best).to_owned());
 
     let others = nodes.iter().filter(|(peer, node)| **peer != n && node.up && node.term > 0);
     let involved = core::iter::once(n).chain(others.map(|(peer, _)| *peer)).collect();
@@ -436,7 +424,7 @@ fn election_state(narrator: &Narrator<'_>, n: u64, node: &NodeNow) -> Vec<String
 }
 
 /// Names the first known circumstance that may keep `node`, whose id is `n`, from winning. Finding
-/// IDs are derived from the name, so it must never be reworded.
+/// IDs are derived from the name.
 fn election_obstacle(
     narrator: &Narrator<'_>,
     actions: &[Action],

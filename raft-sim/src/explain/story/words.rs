@@ -89,13 +89,6 @@ pub(crate) fn file_kind(name: &str) -> &str {
     name.split(|c: char| c.is_ascii_digit()).next().unwrap_or(name)
 }
 
-/// Returns the kinds of the files that `text` names in backticks.
-pub(super) fn file_kinds(text: &str) -> Vec<String> {
-    let names = text.split('`').skip(1).step_by(2);
-    let kinds: BTreeSet<&str> = names.map(file_kind).collect();
-    kinds.into_iter().map(str::to_owned).collect()
-}
-
 /// Formats a role, given its name in traces.
 pub(super) fn role(name: &str) -> String {
     plain::split_camel_case(name).replace(' ', "-")

@@ -11,13 +11,12 @@ use crate::{
     fuzz::{
         fingerprint::Fingerprint,
         kin::{self, Group},
-        known::{Known, KnownCounts, Muted, MutedDetails},
+        known::Known,
         place,
         rates::Rates,
         shrink::Shrunk,
         trial::Failure,
     },
-    oracle::RuleSet,
 };
 
 /// The maximum number of failing seeds recorded per finding.
@@ -29,13 +28,8 @@ pub struct Findings {
     list: Vec<Finding>,
     /// The details of each finding, which may be recorded before the finding is added to `list`.
     details: BTreeMap<Fingerprint, Details>,
-    known_counts: KnownCounts,
+    known: Known,
     rates: Rates,
-    /// The rules that were disabled individually. Oracles are in [`Finding::without`].
-    disabled: RuleSet,
-    /// The reasons for insufficient coverage that `Vacuous` cannot express. They are kept here,
-    /// because a new field in `CampaignResult` would break the public API.
-    pub(in crate::fuzz) other_shortfalls: Vec<String>,
 }
 
 /// The results of shrinking and saving one finding.
@@ -55,89 +49,31 @@ impl Findings {
     /// becoming findings.
     #[must_use]
     pub fn besides(known: Known) -> Self {
-        Self { known_counts: KnownCounts::new(known), ..Self::default() }
+        Self { known, ..Self::default() }
     }
 
-    /// Records that these findings come from runs without checks of `rules`.
-    pub(crate) fn without_rules(self, rules: RuleSet) -> Self {
-        Self { disabled: rules, ..self }
-    }
-
-    /// Returns a warning for each known finding that has a broad ID or has muted no failure.
-    pub(crate) fn known_warnings(&self) -> impl Iterator<Item = String> {
-        self.known_counts.broad_ids().chain(self.known_counts.unmatched())
-    }
-
-    /// Records that a schedule of the corpus failed. Returns whether `failure` is muted or
-    /// already has a finding.
-    pub(in crate::fuzz) fn record_corpus_failure(&mut self, failure: &Failure) -> bool {
-        if let Some(details) =
-            self.known_counts.record_cause(failure.fingerprint, failure.cause.name())
-        {
-            details.schedules += 1;
-        }
-        self.knows(failure.fingerprint)
-    }
-
-    /// Records that the run of `seed` failed. Returns whether `failure` is muted or already has a
-    /// finding.
-    pub(in crate::fuzz) fn record_seed_failure(&mut self, failure: &Failure, seed: u64) -> bool {
-        self.known_counts.record_cause(failure.fingerprint, failure.cause.name());
-        self.count(failure.fingerprint, seed)
-    }
-
-    /// Returns what is known about the failures that `muted` has matched.
-    pub(crate) fn muted_details(&self, muted: &Muted) -> &MutedDetails {
-        self.known_counts.details(muted)
-    }
-
-    /// Adds the details of the failures that `muted` has matched in another shard.
-    pub(crate) fn add_muted_details(&mut self, muted: &Muted, details: &MutedDetails) {
-        self.known_counts.join_details(muted, details);
-    }
-
-    /// Returns the entries of the known-findings file for which a run or a schedule of the corpus
-    /// was counted.
-    pub(crate) fn occurred_known(&self) -> impl Iterator<Item = &Muted> {
-        self.muted().iter().filter(|muted| self.known_counts.has_count(muted))
-    }
-
-    /// Returns the entries of the known-findings file, each with the number of runs that it muted.
+    /// Returns the entries of the known-findings file, each with the failures that it muted.
     #[must_use]
-    pub fn muted(&self) -> &[Muted] {
-        self.known_counts.list()
+    pub const fn known(&self) -> &Known {
+        &self.known
     }
 
-    /// Returns the number of runs whose failure was muted as known.
-    #[must_use]
-    pub fn muted_runs(&self) -> u64 {
-        self.muted().iter().map(|muted| muted.count).sum()
-    }
-
-    /// Records that the run of `seed` failed with `fingerprint`, by incrementing the count of the
-    /// matching finding or muted entry.
-    ///
-    /// Returns `false` and changes nothing if the fingerprint is new.
-    pub fn count(&mut self, fingerprint: Fingerprint, seed: u64) -> bool {
-        if self.known_counts.count(fingerprint, seed) {
+    /// Counts `failure` for the matching finding or muted entry. A schedule of the corpus has no
+    /// `seed`. Returns `false` and changes nothing if the fingerprint is new.
+    pub(in crate::fuzz) fn count(&mut self, failure: &Failure, seed: Option<u64>) -> bool {
+        if self.known.mute(failure, seed) {
             return true;
         }
-        let Some(finding) = self.list.iter_mut().find(|f| f.fingerprint == fingerprint) else {
-            return false;
-        };
+        let same = self.list.iter_mut().find(|finding| finding.fingerprint == failure.fingerprint);
+        let Some(finding) = same else { return false };
 
-        finding.count += 1;
-        if finding.seeds.len() < SEEDS_LISTED {
-            finding.seeds.push(seed);
+        if let Some(seed) = seed {
+            finding.count += 1;
+            if finding.seeds.len() < SEEDS_LISTED {
+                finding.seeds.push(seed);
+            }
         }
         true
-    }
-
-    /// Returns whether `fingerprint` is muted or already has a finding.
-    #[must_use]
-    pub fn knows(&self, fingerprint: Fingerprint) -> bool {
-        self.known_counts.knows(fingerprint)
-            || self.list.iter().any(|f| f.fingerprint == fingerprint)
     }
 
     /// Adds a finding with a new fingerprint.
@@ -213,7 +149,7 @@ impl Findings {
     pub fn command(&self, finding: &Finding, program: &str) -> String {
         match self.unwritten(finding) {
             Some(rerun_args) => format!("{} {rerun_args}", quoted(program)),
-            None => finding.command(program) + &self.disabled.flags(),
+            None => finding.command(program),
         }
     }
 
@@ -229,11 +165,6 @@ impl Findings {
         &mut self.rates
     }
 
-    /// Adds the counts of muted failures from another shard.
-    pub fn add_muted(&mut self, muted: &[Muted]) {
-        self.known_counts.join(muted);
-    }
-
     /// Merges the findings of another shard. `counted` specifies whether the runs of `other` add to
     /// the totals:
     ///
@@ -242,8 +173,6 @@ impl Findings {
     /// - With `false`, only findings with new fingerprints are added. Pass `false` if the runs of
     ///   `other` are already included, for example from an overlapping report.
     pub fn join(&mut self, other: &Self, counted: bool) {
-        self.disabled = self.disabled.union(other.disabled);
-
         for theirs in &other.list {
             match self.list.iter().position(|own| own.fingerprint == theirs.fingerprint) {
                 None => {
@@ -256,11 +185,8 @@ impl Findings {
         }
         self.sort();
 
-        for muted in other.muted() {
-            self.add_muted_details(muted, other.muted_details(muted));
-        }
+        self.known.join(&other.known, counted);
         if counted {
-            self.known_counts.join(other.muted());
             self.rates.join(&other.rates);
         }
     }

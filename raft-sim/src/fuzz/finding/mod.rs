@@ -11,11 +11,7 @@ mod save;
 mod shell;
 
 pub(super) use self::save::{confirm, saved_schedule};
-pub use self::{
-    collection::Findings,
-    record::Finding,
-    save::{keep, write_run},
-};
+pub use self::{collection::Findings, record::Finding, save::write_run};
 pub(crate) use self::{
     command_flag::{set_child_command, set_command_flag},
     shell::quoted,

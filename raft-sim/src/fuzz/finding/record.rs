@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::{command_flag, shell::quoted};
 use crate::{
     fuzz::{fingerprint::Fingerprint, trial::Cause},
-    oracle::{OracleId, RuleSet},
+    oracle::Rule,
     random::token::SeedToken,
     units,
 };
@@ -38,17 +38,16 @@ pub struct Finding {
     pub confirmed: bool,
     /// The path of the schedule that reproduces the failure.
     pub schedule_file: PathBuf,
-    /// The oracles that were disabled. A replay must disable them too, because they might report a
+    /// The rules that were disabled. A replay must disable them too, because they might report a
     /// different failure first.
-    pub without: Vec<OracleId>,
+    pub without: Vec<Rule>,
 }
 
 impl Finding {
-    /// Returns whether the finding comes from the `Live`, `Converges` or `Healthy` oracle, which
+    /// Returns whether the broken rule is in the group `live`, `converges` or `healthy`, which
     /// usually shows only that the cluster is slow or stuck.
-    pub(crate) fn is_stall(&self) -> bool {
-        use crate::oracle::OracleId::{Converges, Healthy, Live};
-        matches!(self.cause, Cause::Oracle(Live | Converges | Healthy))
+    pub(crate) const fn is_stall(&self) -> bool {
+        matches!(self.cause.group(), Some(Rule::Live | Rule::Converges | Rule::Healthy))
     }
 
     /// Returns whether the saved schedule should have reproduced the failure and did not. A hang
@@ -59,24 +58,20 @@ impl Finding {
 
     /// Returns the id of the broken rule, or `panic` or `hang`.
     #[must_use]
-    pub fn rule_id(&self) -> &'static str {
-        self.cause.rule_id(&self.reason)
+    pub const fn rule_id(&self) -> &'static str {
+        self.cause.id()
     }
 
     /// Returns the shell command that replays this finding. `program` is the name of this binary.
     ///
-    /// Prefer [`Findings::command`](super::Findings::command), which also knows the rules that were
-    /// disabled individually.
+    /// Prefer [`Findings::command`](super::Findings::command), which also works if the files could
+    /// not be written.
     #[must_use]
     pub fn command(&self, program: &str) -> String {
         let mut text =
             format!("{} replay {}", quoted(program), quoted(&self.schedule_file.to_string_lossy()));
         text.push_str(command_flag::suffix());
-        for id in &self.without {
-            text.push_str(" --without-oracle ");
-            text.push_str(id.name());
-        }
-        text
+        text + &Rule::disabling_flags(&self.without)
     }
 
     /// Returns the directory that contains the finding's files.
@@ -88,13 +83,7 @@ impl Finding {
     /// Returns the message that announces this finding, with its location, its reason and the
     /// command that reproduces it.
     #[must_use]
-    pub fn told(&self, program: &str) -> String {
-        self.announcement(program, RuleSet::default())
-    }
-
-    /// Returns the message that announces this finding, like [`Finding::told`], with a command that
-    /// also disables `rules`.
-    pub(crate) fn announcement(&self, program: &str, rules: RuleSet) -> String {
+    pub fn announcement(&self, program: &str) -> String {
         let name = match (&self.token, self.seeds.first()) {
             (Some(token), _) => token.to_string(),
             (None, Some(seed)) => format!("seed {seed} with the given flags"),
@@ -118,7 +107,7 @@ impl Finding {
             self.fingerprint,
             self.reason,
             self.schedule_file.display(),
-            self.command(program) + &rules.flags(),
+            self.command(program),
         )
     }
 }

@@ -20,26 +20,6 @@ use crate::{
     trace::{document, record::Trace, write},
 };
 
-/// Confirms `failure`, saves it, and returns the finding.
-///
-/// The files `schedule.json`, `trace.jsonl`, `history.jsonl` and `story.txt` are written to a
-/// subdirectory of `directory` that is named after the fingerprint.
-///
-/// # Errors
-/// Fails if a file cannot be written.
-pub fn keep(
-    system: &System,
-    options: &RunOptions,
-    failure: &Failure,
-    seed: u64,
-    token: Option<SeedToken>,
-    directory: &Path,
-) -> Result<Finding, CliError> {
-    let (finding, outcome) = confirm(system, options, failure, Some(seed), token, directory);
-    write_run(&finding.folder(), system, options, &saved_schedule(failure), outcome.as_deref())?;
-    Ok(finding)
-}
-
 /// Returns the schedule to save for `failure`. It lists all injected outcomes up to the failure and
 /// samples later ones, so after a fix it tests as much as the original seed.
 pub(in crate::fuzz) fn saved_schedule(failure: &Failure) -> Schedule {
@@ -80,16 +60,16 @@ pub(in crate::fuzz) fn confirm(
         token,
         confirmed,
         schedule_file: finding_directory.join("schedule.json"),
-        without: options.without.clone(),
+        without: system.disabled_rules(options),
     };
     (finding, outcome)
 }
 
-/// Returns whether `verdict` reports the same oracle or panic as `failure`, at the same event.
+/// Returns whether `verdict` reports the same rule or panic as `failure`, at the same event.
 fn reproduces(verdict: &Verdict, failure: &Failure) -> bool {
     match verdict {
         Verdict::Violation(violation) => {
-            failure.cause == Cause::Oracle(violation.oracle) && violation.event == failure.event
+            failure.cause == Cause::Oracle(violation.rule) && violation.event == failure.event
         }
         Verdict::Panic { message, event, .. } => {
             matches!(&failure.cause, Cause::Panic(crash) if crash.message == *message)

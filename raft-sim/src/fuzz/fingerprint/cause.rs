@@ -1,6 +1,5 @@
 //! Puts the cause of a violation into the words from which its fingerprint is computed.
 
-use super::is_named_by_event;
 use crate::{
     oracle::{Defect, Rule, Violation},
     outcome::Line,
@@ -14,45 +13,65 @@ const CLAUSE_WORDS: [usize; 4] = [8, 3, 3, 3];
 /// The defects whose headlines end with the roles that the member happens to have.
 const ENDING_IN_ROLES: [Defect; 2] = [Defect::WrongMembership, Defect::RemovalUnnoticed];
 
-fn failure(violation: &Violation) -> Failure {
-    let Violation { oracle, event, reason, .. } = violation;
-    Failure { oracle: Some(*oracle), event: *event, reason: reason.clone() }
+/// Returns whether the fingerprint of `violation` depends on the trace of its run.
+pub(in crate::fuzz) fn needs_trace(violation: &Violation) -> bool {
+    let failure = Failure::from(violation);
+    has_cause_in_trace(&failure) || Circumstance::relevant_to(&failure).is_some()
 }
 
-/// Returns whether the description of the cause of `violation` depends on its trace.
-pub(super) fn needs_trace(violation: &Violation) -> bool {
-    has_cause_in_trace(violation) || Circumstance::relevant_to(&failure(violation)).is_some()
+/// Returns whether a violation of `rule` usually follows from an earlier step that Raft forbids, so
+/// that its message describes only the damage.
+pub(in crate::fuzz) const fn is_caused_by_step(rule: Rule) -> bool {
+    matches!(
+        rule.group(),
+        Rule::ElectionSafety
+            | Rule::OneVotePerTerm
+            | Rule::LeaderHoldsDurableQuorum
+            | Rule::Monotone
+            | Rule::LeaderAppendOnly
+            | Rule::LogMatching
+            | Rule::LeaderCompleteness
+            | Rule::CommittedImmutable
+            | Rule::CommittedDurable
+            | Rule::PersistBeforeSend
+            | Rule::ApplyOnceInOrder
+            | Rule::SnapshotAgrees
+            | Rule::ConfigurationSafety
+            | Rule::OnlyVotersCount
+            | Rule::LeaseBound
+            | Rule::ReadFreshness
+            | Rule::Pure
+            | Rule::NothingLost
+            | Rule::Linearizable
+    )
 }
 
-/// Returns whether the cause of `violation` is found in its trace rather than in its message.
-fn has_cause_in_trace(violation: &Violation) -> bool {
-    is_named_by_event(violation.oracle) || failure(violation).is_stall()
+/// Returns whether the cause of `failure` is found in its trace rather than in its message.
+fn has_cause_in_trace(failure: &Failure) -> bool {
+    failure.rule.is_some_and(is_caused_by_step) || failure.is_stall()
 }
 
-/// Describes the cause of `violation`. There are no words if the start of the message identifies
-/// the cause, as it does for most errors of the system itself.
+/// Describes the cause of `violation`.
 pub(super) fn describe(violation: &Violation, trace: &[Line]) -> Signature {
-    let failure = failure(violation);
-    let reason = crate::pipe::frozen_wording(&violation.reason);
-    let is_defect = Defect::ALL.iter().any(|defect| defect.describes(&reason));
+    let failure = Failure::from(violation);
+    let Violation { rule, reason, .. } = violation;
+    let is_defect = Defect::ALL.iter().any(|defect| defect.describes(reason));
 
-    let mut found = if has_cause_in_trace(violation) {
+    let mut signature = outline(reason);
+    if has_cause_in_trace(&failure) {
         match failure.cause(trace) {
             Cause::Step(signature) => return signature,
-            Cause::Circumstances(signature) => signature,
+            Cause::Circumstances(words) => signature.words.extend(words),
         }
-    } else if is_defect || violation.rule() == Rule::SameAfterRestart || has_numbered_error(&reason)
-    {
-        Signature::default()
-    } else {
-        return Signature::default();
-    };
-
-    if let Some(circumstance) = Circumstance::relevant_to(&failure) {
-        found.words.extend(circumstance.words(&failure, trace));
+    } else if !is_defect && *rule != Rule::SameAfterRestart && !has_numbered_error(reason) {
+        // The start of the message identifies the cause, as for most errors of the system itself.
+        return Signature { words: leading_words(reason), twin_rule: None };
     }
 
-    let mut signature = outline(&reason).followed_by(found);
+    if let Some(circumstance) = Circumstance::relevant_to(&failure) {
+        signature.words.extend(circumstance.words(&failure, trace));
+    }
+
     // The symptoms depend only on which connection has died.
     if failure.is_due_to_dead_connection(trace) {
         signature.words = vec!["dead connection".to_owned()];
@@ -60,17 +79,32 @@ pub(super) fn describe(violation: &Violation, trace: &[Line]) -> Signature {
     signature
 }
 
+fn has_digit(text: &str) -> bool {
+    text.contains(|c: char| c.is_ascii_digit())
+}
+
+/// Returns the words of `reason` without numbers, up to the first later clause that has a number.
+fn leading_words(reason: &str) -> Vec<String> {
+    let mut words = Vec::new();
+    for clause in reason.split(": ") {
+        if has_digit(clause) && !words.is_empty() {
+            break;
+        }
+        words.extend(clause.split_whitespace().filter(|word| !has_digit(word)).map(str::to_owned));
+    }
+    words
+}
+
 /// Returns whether a node has stopped with an error whose first clause contains a number. The
-/// start of a message ends before such a clause, so it would be the same for all these errors.
+/// [leading words](leading_words) end before such a clause, so they are the same for all these errors.
 fn has_numbered_error(reason: &str) -> bool {
     let error = reason.split_once("stopped on an intact disk: ").map(|(_, error)| error);
-    let clause = error.and_then(|error| error.split(": ").next());
-    clause.is_some_and(|clause| clause.contains(|c: char| c.is_ascii_digit()))
+    error.and_then(|error| error.split(": ").next()).is_some_and(has_digit)
 }
 
 /// Returns the words that identify the first step before `violation` that Raft does not allow.
 pub(super) fn forbidden_step(violation: &Violation, trace: &[Line]) -> Option<Vec<String>> {
-    let Cause::Step(signature) = failure(violation).cause(trace) else { return None };
+    let Cause::Step(signature) = Failure::from(violation).cause(trace) else { return None };
     Some(signature.words)
 }
 
@@ -79,12 +113,11 @@ fn outline(reason: &str) -> Signature {
     let shown = words::evidence(reason);
     let claim = shown.split(['\n', ';', '{', '[']).next().unwrap_or_default();
     // A clause such as "if n1 lost power now" only says how the failure was noticed.
-    let clauses: Vec<&str> = (claim.split(": "))
+    let mut clauses: Vec<&str> = (claim.split(": "))
         .filter(|clause| !clause.starts_with("if ") && !words::without_numbers(clause).is_empty())
+        .map(without_accidents)
         .collect();
-    let released = first_words(&clauses);
 
-    let mut clauses: Vec<&str> = clauses.into_iter().map(without_accidents).collect();
     let mut twin_rule = None;
     // A real restart reports a corrupt file under one rule, and a trial restart under another.
     if let [headline, detail, ..] = clauses.as_mut_slice()
@@ -95,7 +128,7 @@ fn outline(reason: &str) -> Signature {
         twin_rule = Defect::FalseCorruption.rule().twin();
     }
 
-    Signature { twin_rule, ..Signature::new(identifying_words(&clauses), released) }
+    Signature { words: identifying_words(&clauses), twin_rule }
 }
 
 /// Returns `clause` without the name of a group at its start or the roles of a member at its end.

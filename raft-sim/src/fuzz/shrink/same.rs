@@ -8,7 +8,7 @@ use crate::{
         trial::Cause,
         watched,
     },
-    oracle::OracleId,
+    oracle::Rule,
     outcome::{RunOptions, Verdict},
     schedule::Schedule,
     system::System,
@@ -37,11 +37,10 @@ impl SameFailure {
         event: u64,
     ) -> Self {
         let mut options = RunOptions { trace: false, materialise: false, ..options.clone() };
-        let history_oracles = [OracleId::Linearizable, OracleId::NothingLost];
-        if !matches!(&cause, Cause::Oracle(id) if history_oracles.contains(id)) {
+        if !matches!(cause.group(), Some(Rule::Linearizable | Rule::NothingLost)) {
             // Skip the linearizability check, which runs only after all others pass and can take
             // longer than the run.
-            options.without.push(OracleId::Linearizable);
+            options.without.push(Rule::Linearizable);
         }
 
         let events_max = event.saturating_mul(3).div_ceil(2).saturating_add(1_500);
@@ -84,8 +83,8 @@ impl Target for SameFailure {
         };
 
         let mismatch = |cost| Attempt { fails: false, cost, run: None };
-        let violation = match (verdict, &self.cause) {
-            (Verdict::Violation(violation), Cause::Oracle(id)) if violation.oracle == *id => {
+        let violation = match verdict {
+            Verdict::Violation(violation) if Some(violation.rule.group()) == self.cause.group() => {
                 violation
             }
             _ => return mismatch(events),

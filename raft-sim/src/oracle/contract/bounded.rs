@@ -6,7 +6,7 @@
 use raft_core::NodeId;
 
 use crate::{
-    oracle::{Check, Details, OracleId, broken},
+    oracle::{Check, Details, Rule, broken},
     process::view::Loads,
 };
 
@@ -43,7 +43,6 @@ impl Bounded {
 
 #[cold]
 fn report_excess(node: NodeId, loads: &Loads) -> Check {
-    // These names are part of the fingerprint; see `fuzz::fingerprint` before changing one.
     let queues = [
         ("entries in memory", loads.tail_entries),
         ("bytes in memory", loads.tail_bytes),
@@ -60,7 +59,7 @@ fn report_excess(node: NodeId, loads: &Loads) -> Check {
 
     match queues.iter().find(|(_, (size, limit))| size > limit) {
         Some((queue, (size, limit))) => broken(
-            OracleId::Bounded,
+            Rule::Bounded,
             node,
             Details::quote(format!(
                 "too many {queue}: {node} has {size}, and its limit is {limit}"
@@ -73,7 +72,7 @@ fn report_excess(node: NodeId, loads: &Loads) -> Check {
 #[cfg(test)]
 mod tests {
     use crate::oracle::testkit::{ALL, Kit};
-    use crate::{oracle::OracleId::Bounded, process::Promises};
+    use crate::{oracle::Rule::Bounded, process::Promises};
 
     #[test]
     fn each_load_over_its_limit_is_detected() {

@@ -168,7 +168,7 @@ mod tests {
 
     use super::*;
     use crate::oracle::testkit::{Kit, Outcome, entry};
-    use crate::oracle::{Observation, OracleId::LaneOrder as ID, Rule};
+    use crate::oracle::{Observation, Rule, Rule::LaneOrder as ID};
 
     #[test]
     fn a_gap_between_writes_is_detected() {
@@ -234,7 +234,7 @@ mod tests {
         announce(&mut kit, Role::PreCandidate, 2).unwrap();
         announce(&mut kit, Role::Candidate, 3).unwrap();
         let outcome = announce(&mut kit, Role::Follower, 2);
-        assert_eq!(outcome.as_ref().unwrap_err().rule(), Rule::RoleOrder);
+        assert_eq!(outcome.as_ref().unwrap_err().rule, Rule::RoleOrder);
         kit.assert_violation(outcome, ID, 1, "change to Follower: n1 reports term 2 after term 3");
     }
 
@@ -278,7 +278,7 @@ mod tests {
         let mut kit = Kit::new(3);
         let how = "ticket 7 ended twice";
         let outcome = kit.observe(Observation::ContractBroken { node: NodeId(2), how });
-        assert_eq!(outcome.as_ref().unwrap_err().rule(), Rule::DriverContract);
+        assert_eq!(outcome.as_ref().unwrap_err().rule, Rule::DriverContract);
         kit.assert_violation(outcome, ID, 2, "ticket 7 ended twice: seen by the host of n2");
     }
 

@@ -5,7 +5,7 @@
 
 use raft_core::NodeId;
 
-use crate::oracle::{Check, Details, OracleId, broken};
+use crate::oracle::{Check, Details, Rule, broken};
 
 /// The `pure` oracle.
 #[derive(Clone, Debug, Default)]
@@ -25,7 +25,7 @@ impl Pure {
     pub(crate) fn on_differed(&mut self, node: NodeId, difference: &str) -> Check {
         self.checks += 1;
         broken(
-            OracleId::Pure,
+            Rule::Pure,
             node,
             Details::quote(format!(
                 "a second instance of {node} received the same inputs, but differs in {difference}"
@@ -38,7 +38,7 @@ impl Pure {
 mod tests {
     use crate::oracle::testkit::{ALL, Kit};
     use crate::{
-        oracle::{Observation, OracleId::Pure},
+        oracle::{Observation, Rule::Pure},
         process::Promises,
     };
     use raft_core::NodeId;

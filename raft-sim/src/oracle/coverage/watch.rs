@@ -308,7 +308,7 @@ mod tests {
 
     impl Kit {
         fn hits(&self, mark: Mark) -> u64 {
-            self.oracles.marks()[mark as usize]
+            self.oracles.hits()[mark as usize]
         }
     }
 

@@ -6,7 +6,7 @@
 
 use raft_core::{LogIndex, NodeId};
 
-use crate::oracle::{About, Check, Defect, Details, OracleId, Phase, broken};
+use crate::oracle::{About, Check, Defect, Details, Phase, Rule, broken};
 
 /// The `converges` oracle.
 #[derive(Clone, Debug, Default)]
@@ -59,7 +59,7 @@ impl Convergence {
 
         let FinalState { node: other, applied: other_applied, machine: other_machine } = first;
         broken(
-            OracleId::Converges,
+            Rule::Converges,
             node,
             format!(
                 "{node} ends with {applied} applied and digest {machine:016x}, {other} with \
@@ -74,7 +74,7 @@ impl Convergence {
 mod tests {
     use super::*;
     use crate::oracle::testkit::Kit;
-    use crate::oracle::{Observation, OracleId::Converges};
+    use crate::oracle::{Observation, Rule::Converges};
 
     fn quiesced(reached: bool, recoverable: bool) -> Observation<'static> {
         let missing = "n3 is at 4 of 9";

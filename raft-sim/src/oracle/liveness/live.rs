@@ -7,7 +7,7 @@
 
 use raft_core::NodeId;
 
-use crate::oracle::{Check, Defect, Details, OracleId, Phase, broken};
+use crate::oracle::{Check, Defect, Details, Phase, Rule, broken};
 
 /// The `live` oracle.
 #[derive(Clone, Debug, Default)]
@@ -39,17 +39,13 @@ impl Liveness {
         if reached {
             return Ok(());
         }
-        broken(OracleId::Live, None, Details::quote(format!("{headline}: {missing}")))
+        broken(Rule::Live, None, Details::quote(format!("{headline}: {missing}")))
     }
 
     /// Reports that `node` halted or failed to boot although its disk is intact.
     pub(crate) fn on_stopped(&mut self, node: NodeId, why: &str) -> Check {
         self.checks += 1;
-        broken(
-            OracleId::Live,
-            node,
-            Details::quote(format!("{node} stopped on an intact disk: {why}")),
-        )
+        broken(Rule::Live, node, Details::quote(format!("{node} stopped on an intact disk: {why}")))
     }
 }
 
@@ -57,7 +53,7 @@ impl Liveness {
 mod tests {
     use super::*;
     use crate::oracle::testkit::Kit;
-    use crate::oracle::{Observation, OracleId::Live};
+    use crate::oracle::{Observation, Rule::Live};
 
     fn ended(phase: Phase, reached: bool, recoverable: bool) -> Observation<'static> {
         Observation::PhaseEnded { phase, reached, recoverable, missing: "nobody leads" }

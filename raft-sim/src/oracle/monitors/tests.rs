@@ -55,7 +55,6 @@ impl Rig {
 fn assert_violation(check: Check, rule: Rule, evidence: &str) {
     let broken = check.unwrap_err();
     assert_eq!(broken.rule, rule, "{}", broken.reason);
-    assert_eq!(Rule::broken_by(rule.oracle(), &broken.reason), rule);
     assert!(broken.reason.contains(evidence), "{}", broken.reason);
 }
 

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     oracle::{
-        Observation, OracleId,
+        Observation, Rule,
         contacts::RoleInTerm,
         safety::{nothing_lost, read_freshness::Ready},
     },
@@ -53,7 +53,7 @@ impl Oracles {
 
     fn on_invoked(&mut self, op: u64, is_read: bool) {
         self.ops.record(op).read = is_read;
-        if is_read && self.is_on(OracleId::ReadFreshness) {
+        if is_read && self.is_on(Rule::ReadFreshness) {
             self.read_freshness.on_read(op);
         }
     }
@@ -85,7 +85,7 @@ impl Oracles {
 
         let applied = record.applied;
         match applied {
-            Some(index) if self.is_on(OracleId::NothingLost) => {
+            Some(index) if self.is_on(Rule::NothingLost) => {
                 nothing_lost::declined_yet_applied(node, op, index)
             }
             _ => Ok(()),
@@ -100,7 +100,7 @@ impl Oracles {
         self.coverage.hit_if(unbound != 0, Mark::LeaseReadWithoutAll);
         self.coverage.hit_if(unbound & down != 0, Mark::LeaseReadAfterCrash);
 
-        if self.is_on(OracleId::LeaseBound) {
+        if self.is_on(Rule::LeaseBound) {
             self.lease_bound.on_lease_read(&self.mirrors, slot, at)?;
         }
         Ok(())
@@ -110,7 +110,7 @@ impl Oracles {
         let slot = self.mirrors.slot(node);
         let state = RoleInTerm::of(&self.mirrors, slot);
         self.coverage.on_ready(state.role, ready.level, ready.min_index, ready.refused);
-        if !self.is_on(OracleId::ReadFreshness) {
+        if !self.is_on(Rule::ReadFreshness) {
             return Ok(());
         }
 
@@ -128,7 +128,7 @@ impl Oracles {
     }
 
     fn on_op_applied(&mut self, op: u64, index: LogIndex) -> Check {
-        if self.is_on(OracleId::NothingLost) {
+        if self.is_on(Rule::NothingLost) {
             self.nothing_lost.on_applied(&mut self.ops, op, index)?;
         }
         if self.ops.at(index) != Some(op) {
@@ -138,14 +138,14 @@ impl Oracles {
     }
 
     fn on_returned(&mut self, op: u64, is_read: bool, index: LogIndex) -> Check {
-        if self.is_on(OracleId::ReadFreshness) {
+        if self.is_on(Rule::ReadFreshness) {
             self.read_freshness.on_returned(op, is_read, index)?;
         }
         if is_read {
             return Ok(());
         }
 
-        if self.is_on(OracleId::NothingLost) {
+        if self.is_on(Rule::NothingLost) {
             self.nothing_lost.on_returned(&mut self.ops, op, index)?;
         }
         self.ops.record(op).returned = Some(index);
@@ -161,7 +161,7 @@ impl Oracles {
         }
 
         self.coverage.hit_if(record.accepted, Mark::ProposalSuperseded);
-        if self.is_on(OracleId::NothingLost) {
+        if self.is_on(Rule::NothingLost) {
             self.nothing_lost.on_refused(&mut self.ops, op)?;
         }
         Ok(())

@@ -12,9 +12,8 @@ use super::{
 };
 use crate::{
     oracle::{
-        About, Broken, Defect, Details, Observation, OracleId, OracleLevel, Phase, Published, Rule,
-        broken, configurations::WrittenConfiguration, contract::storage_requests,
-        safety::configuration,
+        About, Defect, Details, Observation, OracleLevel, Phase, Published, Rule, broken,
+        configurations::WrittenConfiguration, contract::storage_requests, safety::configuration,
     },
     process::{Changed, EntryId, HardRecord, MessageKind, MessageLabel, NodeView},
     units::Ns,
@@ -32,7 +31,7 @@ struct Write<'a> {
 impl Oracles {
     /// Passes `observation` to its handler, and returns the first violation.
     ///
-    /// A rule that can be ignored while its oracle is on must come last in its handler, because the
+    /// A rule that can be ignored while its group is on must come last in its handler, because the
     /// run continues after that rule has returned early.
     pub(super) fn dispatch(&mut self, event: u64, at: Ns, observation: &Observation<'_>) -> Check {
         match *observation {
@@ -127,22 +126,22 @@ impl Oracles {
 
             Observation::ContractBroken { node, how } => self.on_contract_broken(node, how)?,
             Observation::ShadowAgreed { steps, .. } => {
-                if self.is_on(OracleId::Pure) {
+                if self.is_on(Rule::Pure) {
                     self.pure.on_agreed(steps);
                 }
             }
             Observation::ShadowDiffered { node, what } => {
-                if self.is_on(OracleId::Pure) {
+                if self.is_on(Rule::Pure) {
                     self.pure.on_differed(node, what)?;
                 }
             }
             Observation::Stopped { node, why } => {
-                if self.is_on(OracleId::Live) {
+                if self.is_on(Rule::Live) {
                     self.liveness.on_stopped(node, why)?;
                 }
             }
-            Observation::Judged { oracle, node, broken } => {
-                self.on_external_check(oracle, node, broken)?
+            Observation::Judged { rule, node, broken } => {
+                self.on_external_check(rule, node, broken)?
             }
             Observation::Met { mark } => self.coverage.hit(mark),
             Observation::PhaseEnded { phase, reached, recoverable, missing } => {
@@ -157,8 +156,8 @@ impl Oracles {
 
     fn on_role(&mut self, node: NodeId, role: Role, term: Term) -> Check {
         let slot = self.mirrors.slot(node);
-        if self.is_on(OracleId::LaneOrder) {
-            self.external_checks[OracleId::LaneOrder as usize] += 1;
+        if self.is_on(Rule::LaneOrder) {
+            self.external_checks[Rule::LaneOrder as usize] += 1;
             self.role_order.on_role(slot, node, role, term)?;
         }
         Ok(())
@@ -168,8 +167,8 @@ impl Oracles {
         let slot = self.mirrors.slot(node);
         self.coverage.hit(Mark::EntriesRead);
 
-        if self.is_on(OracleId::LaneOrder) {
-            self.external_checks[OracleId::LaneOrder as usize] += 1;
+        if self.is_on(Rule::LaneOrder) {
+            self.external_checks[Rule::LaneOrder as usize] += 1;
             storage_requests::on_read(node, first, last, self.mirrors.nodes[slot].disk.last())?;
         }
         Ok(())
@@ -177,7 +176,7 @@ impl Oracles {
 
     fn on_apply(&mut self, node: NodeId, first: LogIndex, last: LogIndex) -> Check {
         let slot = self.mirrors.slot(node);
-        if self.is_on(OracleId::ApplyOnceInOrder) {
+        if self.is_on(Rule::ApplyOnceInOrder) {
             self.apply.on_emitted(&self.mirrors, slot, first, last)?;
         }
         Ok(())
@@ -187,14 +186,14 @@ impl Oracles {
         let slot = self.mirrors.slot(node);
         self.coverage.on_applied(slot, entry.position.index);
 
-        if self.is_on(OracleId::ApplyOnceInOrder) {
+        if self.is_on(Rule::ApplyOnceInOrder) {
             self.apply.on_applied(&self.mirrors, slot, entry, machine)?;
         }
         Ok(())
     }
 
     fn on_captured(&mut self, node: NodeId, meta: &SnapshotMeta, machine: u64) -> Check {
-        if self.is_on(OracleId::SnapshotAgrees) {
+        if self.is_on(Rule::SnapshotAgrees) {
             let expected = self.apply.state_at(meta.index());
             self.snapshot.on_captured(&self.mirrors, node, meta, machine, expected)?;
         }
@@ -203,7 +202,7 @@ impl Oracles {
 
     fn on_install(&mut self, node: NodeId, index: LogIndex) -> Check {
         let slot = self.mirrors.slot(node);
-        if self.is_on(OracleId::ApplyOnceInOrder) {
+        if self.is_on(Rule::ApplyOnceInOrder) {
             self.apply.on_install_emitted(slot, node, index)?;
         }
         Ok(())
@@ -214,7 +213,7 @@ impl Oracles {
         self.apply.on_installed(slot, index);
         self.coverage.hit(Mark::SnapshotInstalled);
 
-        if self.is_on(OracleId::SnapshotAgrees)
+        if self.is_on(Rule::SnapshotAgrees)
             && let Some(machine) = machine
         {
             self.snapshot.on_installed(node, index, machine, self.apply.state_at(index))?;
@@ -223,11 +222,11 @@ impl Oracles {
     }
 
     fn on_contract_broken(&mut self, node: NodeId, reason: &str) -> Check {
-        if !self.is_on(OracleId::LaneOrder) {
+        if !self.is_on(Rule::LaneOrder) {
             return Ok(());
         }
 
-        self.external_checks[OracleId::LaneOrder as usize] += 1;
+        self.external_checks[Rule::LaneOrder as usize] += 1;
         let details = Details::quote(format!("{reason}: seen by the host of {node}"));
         Defect::ReportedByHost.at(node, details)
     }
@@ -235,23 +234,22 @@ impl Oracles {
     /// Counts a check that the simulator has made itself, and that failed if there is a `reason`.
     fn on_external_check(
         &mut self,
-        oracle: OracleId,
+        rule: Rule,
         node: Option<NodeId>,
         reason: Option<&str>,
     ) -> Check {
-        let Some(reason) = reason else { return self.adopt(oracle, Ok(())) };
-        let rule = Rule::broken_by(oracle, reason);
-        self.adopt(oracle, Err(Broken::new(rule, None, node, Details::quote(reason))))
+        let check = reason.map_or(Ok(()), |reason| broken(rule, node, Details::quote(reason)));
+        self.adopt(rule, check)
     }
 
     fn on_final(&mut self, node: NodeId, applied: LogIndex, machine: u64) -> Check {
         self.coverage.on_final(self.ops.unknown, self.ops.unknown_applied);
 
-        if self.is_on(OracleId::NothingLost) {
+        if self.is_on(Rule::NothingLost) {
             let committed = self.mirrors.committed.last();
             self.nothing_lost.on_final(node, applied, committed)?;
         }
-        if self.is_on(OracleId::Converges) {
+        if self.is_on(Rule::Converges) {
             self.convergence.on_final(node, applied, machine)?;
         }
         Ok(())
@@ -292,15 +290,15 @@ impl Oracles {
         self.contacts.on_boot(slot);
         self.only_voters.on_boot(slot);
 
-        if self.is_on(OracleId::Monotone) {
+        if self.is_on(Rule::Monotone) {
             let durable = before.term.max(hard.term);
             self.monotone.on_boot(node, durable, self.mirrors.committed.last(), view)?;
         }
-        if self.is_on(OracleId::OneVotePerTerm) {
+        if self.is_on(Rule::OneVotePerTerm) {
             self.vote.on_durable(slot, node, before, hard)?;
             self.vote.on_view(slot, node, None, view)?;
         }
-        if self.is_on(OracleId::LeaseBound) {
+        if self.is_on(Rule::LeaseBound) {
             self.lease_bound.on_view(&self.mirrors, slot, None, view, at)?;
         }
 
@@ -337,7 +335,7 @@ impl Oracles {
         self.coverage.hit_if(role == Role::Leader, Mark::LeaderCrashed);
         self.coverage.hit_if(lost > 0, Mark::PowerLossLostWrites);
 
-        if self.is_on(OracleId::OneVotePerTerm) {
+        if self.is_on(Rule::OneVotePerTerm) {
             self.vote.on_durable(slot, node, before, hard)?;
         }
         self.on_disk_changed(slot, node, changed_from)
@@ -346,10 +344,10 @@ impl Oracles {
     /// Checks the durable log of `node` if it differs from the recorded copy from index `from` on.
     fn on_disk_changed(&mut self, slot: usize, node: NodeId, from: Option<LogIndex>) -> Check {
         let Some(from) = from else { return Ok(()) };
-        if self.is_on(OracleId::LogMatching) {
+        if self.is_on(Rule::LogMatching) {
             self.log_matching.on_log(node, &self.mirrors.nodes[slot].disk, from, "on disk")?;
         }
-        if self.is_on(OracleId::CommittedDurable) {
+        if self.is_on(Rule::CommittedDurable) {
             self.durable.on_disk_truncated(&self.mirrors, node, from)?;
         }
         Ok(())
@@ -374,22 +372,22 @@ impl Oracles {
                 self.coverage.hit_if(before.voters != after.voters, Mark::VotersChanged);
                 self.coverage.hit_if(!after.outgoing.is_empty(), Mark::JointEntered);
             }
-            if self.is_on(OracleId::ConfigurationSafety) {
+            if self.is_on(Rule::ConfigurationSafety) {
                 self.configuration.on_view(&self.mirrors, slot, before, after)?;
             }
         } else {
             self.mirrors.keep_quorum(slot);
         }
 
-        if self.is_on(OracleId::Monotone) {
+        if self.is_on(Rule::Monotone) {
             self.monotone.on_view(node, changed, before, after)?;
         }
-        if self.is_on(OracleId::OneVotePerTerm)
+        if self.is_on(Rule::OneVotePerTerm)
             && (before.vote != after.vote || before.term != after.term)
         {
             self.vote.on_view(slot, node, Some(before), after)?;
         }
-        if self.is_on(OracleId::LeaseBound) {
+        if self.is_on(Rule::LeaseBound) {
             self.lease_bound.on_view(&self.mirrors, slot, Some(before), after, at)?;
         }
 
@@ -403,7 +401,7 @@ impl Oracles {
         if self.level == OracleLevel::All {
             self.coverage.on_view(&self.mirrors, slot, changed, before, after);
         }
-        if self.is_on(OracleId::Bounded) {
+        if self.is_on(Rule::Bounded) {
             self.bounded.check(node, &after.loads)?;
         }
         Ok(())
@@ -417,16 +415,16 @@ impl Oracles {
         self.vote.on_elected(term, self.mirrors.nodes[slot].id);
 
         let is_resumed = self.election.is_resumed(leadership, previous);
-        if self.is_on(OracleId::ElectionSafety) && !is_resumed {
+        if self.is_on(Rule::ElectionSafety) && !is_resumed {
             self.election.check(term, leadership, previous)?;
         }
-        if self.is_on(OracleId::LeaderHoldsDurableQuorum) && !is_resumed {
+        if self.is_on(Rule::LeaderHoldsDurableQuorum) && !is_resumed {
             self.quorum_at_election.check(&self.mirrors, slot, term)?;
         }
-        if self.is_on(OracleId::OnlyVotersCount) && !is_resumed {
+        if self.is_on(Rule::OnlyVotersCount) && !is_resumed {
             self.only_voters.on_elected(&self.mirrors, slot, term)?;
         }
-        if self.is_on(OracleId::LeaderCompleteness) {
+        if self.is_on(Rule::LeaderCompleteness) {
             self.completeness.on_elected(&self.mirrors, slot, term)?;
             self.completeness.on_elected_in_epoch(&self.mirrors, slot, term)?;
         }
@@ -442,21 +440,21 @@ impl Oracles {
     ) -> Check {
         self.commit_max = self.commit_max.max(view.commit);
         let step = self.mirrors.raise_commit(slot, view.term, view.commit);
-        if self.is_on(OracleId::CommittedImmutable) {
+        if self.is_on(Rule::CommittedImmutable) {
             self.committed.on_commit(&self.mirrors, node, view.commit, step)?;
         }
 
         let is_new = matches!(step, CommitStep::Advanced { .. });
-        if is_new && self.is_on(OracleId::CommittedDurable) {
+        if is_new && self.is_on(Rule::CommittedDurable) {
             self.durable.on_committed(&self.mirrors, node)?;
         }
-        if self.is_on(OracleId::OnlyVotersCount) {
+        if self.is_on(Rule::OnlyVotersCount) {
             self.only_voters.on_committed(&self.mirrors, slot, before, view, is_new)?;
         }
-        if self.is_on(OracleId::ConfigurationSafety) {
+        if self.is_on(Rule::ConfigurationSafety) {
             configuration::check_adopted(&self.mirrors, slot, view)?;
         }
-        if is_new && self.is_on(OracleId::LeaderCompleteness) {
+        if is_new && self.is_on(Rule::LeaderCompleteness) {
             self.completeness.on_committed(&self.mirrors, view.commit, view.term)?;
         }
         Ok(())
@@ -469,7 +467,7 @@ impl Oracles {
         entries: &[EntryId],
         leading: bool,
     ) -> Check {
-        let checks_append_only = leading && self.is_on(OracleId::LeaderAppendOnly);
+        let checks_append_only = leading && self.is_on(Rule::LeaderAppendOnly);
         let slot = self.mirrors.slot(node);
         let mirror = &mut self.mirrors.nodes[slot];
         let last = mirror.memory.last();
@@ -493,11 +491,11 @@ impl Oracles {
             self.coverage.on_truncated(from, self.mirrors.nodes[slot].disk.last());
         }
 
-        if self.is_on(OracleId::LogMatching) {
+        if self.is_on(Rule::LogMatching) {
             self.log_matching.on_indexes(node, from, last, entries)?;
             self.log_matching.on_log(node, &self.mirrors.nodes[slot].memory, from, "in memory")?;
         }
-        if self.is_on(OracleId::CommittedImmutable) {
+        if self.is_on(Rule::CommittedImmutable) {
             self.committed.on_log(&self.mirrors, slot, from, commit)?;
         }
         Ok(())
@@ -509,7 +507,7 @@ impl Oracles {
         if let Some(published) = snapshot {
             self.io_order.on_publish(slot, published.index, published.keep_log);
         }
-        if self.is_on(OracleId::LaneOrder) {
+        if self.is_on(Rule::LaneOrder) {
             let commit = self.mirrors.nodes[slot].commit;
             self.io_order.on_persist(slot, node, commit, sequence, truncate_from, entries)?;
         }
@@ -517,7 +515,7 @@ impl Oracles {
         if let Some(hard) = hard {
             let before = self.mirrors.nodes[slot].emitted_term;
             self.mirrors.nodes[slot].emitted_term = hard.term;
-            if self.is_on(OracleId::Monotone) {
+            if self.is_on(Rule::Monotone) {
                 self.monotone.on_hard(node, before, hard)?;
             }
         }
@@ -536,10 +534,10 @@ impl Oracles {
                 .hit_if(stopped && hard.disabled != before.disabled, Mark::UnknownEntryStopped);
             self.persist_before_send.on_term(&self.mirrors, slot, hard.term);
             self.mirrors.note_hard(slot, hard);
-            if self.is_on(OracleId::OneVotePerTerm) {
+            if self.is_on(Rule::OneVotePerTerm) {
                 self.vote.on_durable(slot, node, before, hard)?;
             }
-            if self.is_on(OracleId::LeaseBound) {
+            if self.is_on(Rule::LeaseBound) {
                 self.lease_bound.on_durable(&self.contacts, slot, node, before, hard, at)?;
             }
         }
@@ -557,11 +555,11 @@ impl Oracles {
             mirror.disk.push(*entry);
         }
 
-        if self.is_on(OracleId::LogMatching) && !entries.is_empty() {
+        if self.is_on(Rule::LogMatching) && !entries.is_empty() {
             self.log_matching.on_log(node, &self.mirrors.nodes[slot].disk, from, "on disk")?;
         }
         if let Some(from) = truncate_from.or(replaced)
-            && self.is_on(OracleId::CommittedDurable)
+            && self.is_on(Rule::CommittedDurable)
         {
             self.durable.on_disk_truncated(&self.mirrors, node, from)?;
         }
@@ -578,9 +576,9 @@ impl Oracles {
         }
 
         let changed = mirror.memory.replace_with(ids);
-        if !mirror.memory.has(base) && self.is_on(OracleId::SnapshotAgrees) {
+        if !mirror.memory.has(base) && self.is_on(Rule::SnapshotAgrees) {
             return broken(
-                OracleId::SnapshotAgrees,
+                Rule::SnapshotAgrees,
                 node,
                 format!(
                     "the log of {node} starts after {base}, but {node} has received no \
@@ -590,7 +588,7 @@ impl Oracles {
             );
         }
 
-        if self.is_on(OracleId::LogMatching)
+        if self.is_on(Rule::LogMatching)
             && let Some(from) = changed
         {
             self.log_matching.on_log(node, &self.mirrors.nodes[slot].memory, from, "in memory")?;
@@ -604,13 +602,13 @@ impl Oracles {
         self.contacts.on_sent(slot, to, label, at);
         self.coverage.hit_if(label.kind == MessageKind::TIMEOUT_NOW, Mark::TransferAsked);
 
-        if self.is_on(OracleId::PersistBeforeSend) {
+        if self.is_on(Rule::PersistBeforeSend) {
             self.persist_before_send.on_sent(&self.mirrors, slot, label)?;
         }
-        if self.is_on(OracleId::OneVotePerTerm) {
+        if self.is_on(Rule::OneVotePerTerm) {
             self.vote.on_sent(slot, node, label)?;
         }
-        if self.is_on(OracleId::LeaseBound) {
+        if self.is_on(Rule::LeaseBound) {
             self.lease_bound.on_sent(&self.mirrors, &self.contacts, slot, to, label)?;
         }
         Ok(())
@@ -626,10 +624,10 @@ impl Oracles {
     }
 
     fn on_phase(&mut self, phase: Phase, reached: bool, recoverable: bool, missing: &str) -> Check {
-        if self.is_on(OracleId::Live) {
+        if self.is_on(Rule::Live) {
             self.liveness.on_phase(phase, reached, recoverable, missing)?;
         }
-        if self.is_on(OracleId::Converges) {
+        if self.is_on(Rule::Converges) {
             self.convergence.on_phase(phase, reached, recoverable, missing)?;
         }
         Ok(())

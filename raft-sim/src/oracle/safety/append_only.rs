@@ -5,7 +5,7 @@
 
 use raft_core::{LogIndex, NodeId};
 
-use crate::oracle::{About, Check, OracleId, broken};
+use crate::oracle::{About, Check, Rule, broken};
 
 /// The `leader-append-only` oracle.
 #[derive(Clone, Debug, Default)]
@@ -23,7 +23,7 @@ impl AppendOnly {
         }
 
         broken(
-            OracleId::LeaderAppendOnly,
+            Rule::LeaderAppendOnly,
             node,
             format!(
                 "leader {node} removed or rewrote its entries from index {from} on (its log \
@@ -36,7 +36,7 @@ impl AppendOnly {
 
 #[cfg(test)]
 mod tests {
-    use crate::oracle::OracleId::LeaderAppendOnly;
+    use crate::oracle::Rule::LeaderAppendOnly;
     use crate::oracle::testkit::{Kit, entry};
 
     #[test]

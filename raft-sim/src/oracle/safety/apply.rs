@@ -9,7 +9,7 @@ use raft_core::{LogIndex, NodeId};
 use crate::{
     explain::evidence::Topic,
     oracle::{
-        About, Check, OracleId, broken,
+        About, Check, Rule, broken,
         mirrors::{Mirrors, NODES_MAX},
     },
     process::EntryId,
@@ -94,7 +94,7 @@ impl Apply {
                  {before} for apply"
         )
         .about(&[&node, &index, &before, &Topic::Snapshot]);
-        broken(OracleId::ApplyOnceInOrder, node, details)
+        broken(Rule::ApplyOnceInOrder, node, details)
     }
 
     /// Records that the node at `slot` installed a snapshot at `index`.
@@ -117,7 +117,7 @@ impl Apply {
 
         if first != before.next() {
             return broken(
-                OracleId::ApplyOnceInOrder,
+                Rule::ApplyOnceInOrder,
                 node.id,
                 format!(
                     "{} emits entry {first} for apply, but the previous entry was {before}",
@@ -129,13 +129,13 @@ impl Apply {
         if last < first {
             let details = format!("{} emits the empty range {first} to {last} for apply", node.id)
                 .about(&[&node.id]);
-            return broken(OracleId::ApplyOnceInOrder, node.id, details);
+            return broken(Rule::ApplyOnceInOrder, node.id, details);
         }
         self.emitted[slot] = last;
 
         if last > node.commit {
             return broken(
-                OracleId::ApplyOnceInOrder,
+                Rule::ApplyOnceInOrder,
                 node.id,
                 format!(
                     "{} emits entry {last} for apply, which is above its commit index {}",
@@ -147,7 +147,7 @@ impl Apply {
 
         if self.durable_first && last > node.disk.last() {
             return broken(
-                OracleId::ApplyOnceInOrder,
+                Rule::ApplyOnceInOrder,
                 node.id,
                 format!(
                     "{} emits entry {last} for apply, but its disk is durable only up to {}",
@@ -175,7 +175,7 @@ impl Apply {
 
         if index != self.applied[slot].next() {
             return broken(
-                OracleId::ApplyOnceInOrder,
+                Rule::ApplyOnceInOrder,
                 node,
                 format!("{node} applied entry {index} directly after entry {}", self.applied[slot])
                     .about(&[&node, &index, &self.applied[slot]]),
@@ -185,7 +185,7 @@ impl Apply {
 
         let Some(link) = mirrors.committed.link(index) else {
             return broken(
-                OracleId::ApplyOnceInOrder,
+                Rule::ApplyOnceInOrder,
                 node,
                 format!(
                     "{node} applied entry {index}, but no node has committed beyond index {}",
@@ -196,7 +196,7 @@ impl Apply {
         };
         if link.hash != entry.hash || link.term != entry.position.term {
             return broken(
-                OracleId::ApplyOnceInOrder,
+                Rule::ApplyOnceInOrder,
                 node,
                 format!(
                     "{node} applied an entry of term {} at {index} that is not the committed one \
@@ -223,7 +223,7 @@ impl Apply {
             Some(first) => {
                 let part = if first.hash == hash { "state" } else { "entry" };
                 broken(
-                    OracleId::ApplyOnceInOrder,
+                    Rule::ApplyOnceInOrder,
                     node,
                     format!(
                         "{node} applied index {index}, and its {part} differs from an earlier \
@@ -249,7 +249,7 @@ mod tests {
     use crate::{
         oracle::{
             Observation,
-            OracleId::ApplyOnceInOrder,
+            Rule::ApplyOnceInOrder,
             testkit::{ALL, Kit, entry, other_entry},
         },
         process::Promises,

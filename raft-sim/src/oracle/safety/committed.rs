@@ -7,7 +7,7 @@
 use raft_core::{LogIndex, NodeId};
 
 use crate::oracle::{
-    About, Check, OracleId, broken,
+    About, Check, Rule, broken,
     mirrors::{CommitStep, Mirrors},
 };
 
@@ -40,7 +40,7 @@ impl Committed {
                 Ok(())
             }
             CommitStep::Conflict { index } => broken(
-                OracleId::CommittedImmutable,
+                Rule::CommittedImmutable,
                 node,
                 format!(
                     "{node} committed up to {commit}, but at or below {index} its log differs \
@@ -50,7 +50,7 @@ impl Committed {
                 .about(&[&node, &commit, &mirrors.committed.last()]),
             ),
             CommitStep::BeyondLog => broken(
-                OracleId::CommittedImmutable,
+                Rule::CommittedImmutable,
                 node,
                 format!("{node} committed up to {commit}, beyond the end of its own log")
                     .about(&[&node, &commit]),
@@ -78,7 +78,7 @@ impl Committed {
         }
 
         broken(
-            OracleId::CommittedImmutable,
+            Rule::CommittedImmutable,
             node.id,
             format!(
                 "{} changed its log from index {from} on, although it had committed up to \
@@ -92,7 +92,7 @@ impl Committed {
 
 #[cfg(test)]
 mod tests {
-    use crate::oracle::OracleId::CommittedImmutable;
+    use crate::oracle::Rule::CommittedImmutable;
     use crate::oracle::testkit::{Kit, entry};
 
     #[test]

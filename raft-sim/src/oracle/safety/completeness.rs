@@ -7,7 +7,7 @@
 use raft_core::{LogIndex, Role, Term};
 
 use crate::oracle::{
-    About, Check, OracleId, broken,
+    About, Check, Rule, broken,
     mirrors::{Mirrors, NodeMirror},
 };
 
@@ -56,7 +56,7 @@ impl Completeness {
         }
 
         broken(
-            OracleId::LeaderCompleteness,
+            Rule::LeaderCompleteness,
             node.id,
             format!(
                 "{} leads term {term} without all entries up to index {required}, which were \
@@ -71,7 +71,7 @@ impl Completeness {
 
 #[cfg(test)]
 mod tests {
-    use crate::oracle::OracleId::LeaderCompleteness;
+    use crate::oracle::Rule::LeaderCompleteness;
     use crate::oracle::testkit::{Kit, entry};
 
     /// Returns a cluster in which n1 leads term 1, entries 1 and 2 are committed and stored on n1

@@ -14,7 +14,7 @@ use raft_core::{LogIndex, NodeId, Role};
 
 use crate::{
     oracle::{
-        About, Check, Defect, OracleId, broken, configurations::describe_mismatch, mirrors::Mirrors,
+        About, Check, Defect, Rule, broken, configurations::describe_mismatch, mirrors::Mirrors,
     },
     process::NodeView,
 };
@@ -106,7 +106,7 @@ impl ConfigurationSafety {
              its own term {term}"
         )
         .about(&[&id, &index, &term]);
-        broken(OracleId::ConfigurationSafety, id, details)
+        broken(Rule::ConfigurationSafety, id, details)
     }
 
     /// Checks a change of the effective configuration on the node at `slot`.
@@ -145,7 +145,7 @@ impl ConfigurationSafety {
         };
         if !overlaps(&before.voters) && !overlaps(&before.outgoing) {
             return broken(
-                OracleId::ConfigurationSafety,
+                Rule::ConfigurationSafety,
                 node,
                 format!(
                     "{node} changes the voters from {:?} + {:?} to {:?} + {:?} in one step, so \
@@ -159,7 +159,7 @@ impl ConfigurationSafety {
         let index = before.configuration;
         if index > after.commit && after.configuration > index {
             return broken(
-                OracleId::ConfigurationSafety,
+                Rule::ConfigurationSafety,
                 node,
                 format!(
                     "{node} changes the configuration again while the configuration at index \
@@ -179,7 +179,7 @@ mod tests {
 
     use crate::oracle::{
         Observation,
-        OracleId::ConfigurationSafety,
+        Rule::ConfigurationSafety,
         testkit::{Kit, Outcome, entry},
     };
 

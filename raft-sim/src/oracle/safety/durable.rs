@@ -5,7 +5,7 @@
 
 use raft_core::{LogIndex, NodeId};
 
-use crate::oracle::{About, Check, OracleId, broken, mirrors::Mirrors};
+use crate::oracle::{About, Check, Rule, broken, mirrors::Mirrors};
 
 /// The `committed-durable` oracle.
 #[derive(Clone, Debug, Default)]
@@ -49,7 +49,7 @@ impl Durable {
         }
 
         broken(
-            OracleId::CommittedDurable,
+            Rule::CommittedDurable,
             node,
             format!(
                 "index {upto} {predicate}, but {} would still have it after a crash",
@@ -62,7 +62,7 @@ impl Durable {
 
 #[cfg(test)]
 mod tests {
-    use crate::oracle::OracleId::CommittedDurable;
+    use crate::oracle::Rule::CommittedDurable;
     use crate::oracle::testkit::{Kit, hard};
 
     fn leader_with_two_entries() -> Kit {

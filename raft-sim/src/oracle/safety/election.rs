@@ -6,7 +6,7 @@
 
 use raft_core::Term;
 
-use crate::oracle::{About, Check, OracleId, broken, mirrors::Leadership};
+use crate::oracle::{About, Check, Rule, broken, mirrors::Leadership};
 
 /// The `election-safety` oracle. The record of leaders is part of the state that all oracles share.
 #[derive(Clone, Debug, Default)]
@@ -38,7 +38,7 @@ impl Election {
         match previous {
             None => Ok(()),
             Some(previous) => broken(
-                OracleId::ElectionSafety,
+                Rule::ElectionSafety,
                 leadership.node,
                 format!(
                     "{} leads term {term} (boot {}, reign {}), which {} already led (boot {}, \
@@ -61,13 +61,12 @@ mod tests {
     use raft_core::{NodeId, Role};
 
     use super::*;
-    use crate::oracle::OracleId::ElectionSafety;
+    use crate::oracle::Rule::ElectionSafety;
     use crate::oracle::testkit::Kit;
 
     #[test]
     fn a_second_node_leading_the_term_is_detected() {
-        let mut kit =
-            Kit::with(3, crate::oracle::testkit::ALL, &[OracleId::LeaderHoldsDurableQuorum]);
+        let mut kit = Kit::with(3, crate::oracle::testkit::ALL, &[Rule::LeaderHoldsDurableQuorum]);
         kit.elect(1, 5, &[2]).unwrap();
         kit.vote(3, 5, 3).unwrap();
 

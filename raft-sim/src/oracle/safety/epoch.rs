@@ -12,7 +12,7 @@
 use raft_core::{LogIndex, NodeId, RecoveryPlan, Term};
 
 use crate::oracle::{
-    About, Check, OracleId, Oracles, broken,
+    About, Check, Oracles, Rule, broken,
     coverage::Mark,
     mirrors::{Mirrors, Quorum},
     safety::completeness::Completeness,
@@ -30,7 +30,7 @@ impl Oracles {
         };
         let kept = committed_on(&self.mirrors, source);
 
-        if self.is_on(OracleId::LeaderCompleteness) {
+        if self.is_on(Rule::LeaderCompleteness) {
             for slot in &survivors {
                 let known = self.mirrors.committed_for_certain(committed_on(&self.mirrors, *slot));
                 self.completeness.on_kept(plan.keep, self.mirrors.nodes[*slot].id, kept, known)?;
@@ -52,7 +52,7 @@ impl Oracles {
         self.contacts.begin_epoch();
         self.log_matching.begin_epoch();
 
-        if self.is_on(OracleId::LogMatching) {
+        if self.is_on(Rule::LogMatching) {
             for slot in survivors {
                 let node = &self.mirrors.nodes[slot];
                 self.log_matching.on_log(node.id, &node.disk, LogIndex(1), "on disk")?;
@@ -118,7 +118,7 @@ impl Completeness {
         }
 
         broken(
-            OracleId::LeaderCompleteness,
+            Rule::LeaderCompleteness,
             keep,
             format!(
                 "the recovery keeps the log of {keep}, which holds committed entries only up to \
@@ -144,7 +144,7 @@ impl Completeness {
         }
 
         broken(
-            OracleId::LeaderCompleteness,
+            Rule::LeaderCompleteness,
             node.id,
             format!(
                 "{} leads term {term} without the log that the recovery kept, which ended at {last}",
@@ -204,7 +204,7 @@ mod tests {
         let mut kit = settled(2);
         recover(&mut kit, 3, &[3]).unwrap();
         assert_eq!(kit.oracles.committed(), LogIndex(2));
-        assert!(kit.oracles.marks()[Mark::AcknowledgedWriteGivenUp as usize] > 0);
+        assert!(kit.oracles.hits()[Mark::AcknowledgedWriteGivenUp as usize] > 0);
 
         // Another operation may be applied at index 3, although one was acknowledged there before
         // the recovery.
@@ -214,7 +214,7 @@ mod tests {
         let outcome = kit.observe(Observation::OpApplied { op: 9, index: LogIndex(2) });
         kit.assert_violation(
             outcome,
-            OracleId::NothingLost,
+            Rule::NothingLost,
             None,
             "index 2 holds operation 9 on one node and operation 2",
         );
@@ -225,7 +225,7 @@ mod tests {
         let mut kit = settled(2);
         let outcome = recover(&mut kit, 3, &[2, 3]);
         let reason = "only up to 2, although n2 holds them up to 3";
-        kit.assert_violation(outcome, OracleId::LeaderCompleteness, 3, reason);
+        kit.assert_violation(outcome, Rule::LeaderCompleteness, 3, reason);
     }
 
     /// Returns a cluster in which n2 and n3 have restarted after a recovery that keeps the log of n2.
@@ -253,7 +253,7 @@ mod tests {
 
         let outcome = kit.elect(3, 2, &[2]);
         let reason = "without the log that the recovery kept, which ended at 4";
-        kit.assert_violation(outcome, OracleId::LeaderCompleteness, 3, reason);
+        kit.assert_violation(outcome, Rule::LeaderCompleteness, 3, reason);
     }
 
     #[test]
@@ -267,6 +267,6 @@ mod tests {
         kit.elect(3, 2, &[]).unwrap();
 
         let outcome = kit.vote(3, 2, 1);
-        assert_eq!(outcome.unwrap_err().oracle, OracleId::OneVotePerTerm, "n3 voted twice");
+        assert_eq!(outcome.unwrap_err().rule, Rule::OneVotePerTerm, "n3 voted twice");
     }
 }

@@ -17,7 +17,7 @@ use raft_core::{LogIndex, NodeId, Role, Term};
 use crate::{
     explain::evidence::Topic,
     oracle::{
-        About, Check, OracleId, broken,
+        About, Check, Rule, broken,
         contacts::{Contacts, ROUNDING_NS},
         mirrors::{Mirrors, NODES_MAX, NodeMirror},
     },
@@ -131,7 +131,7 @@ impl LeaseBound {
             _ => {
                 let node = mirrors.nodes[slot].id;
                 broken(
-                    OracleId::LeaseBound,
+                    Rule::LeaseBound,
                     node,
                     format!(
                         "{node} requests votes for term {} as the target of a leadership \
@@ -163,7 +163,7 @@ impl LeaseBound {
         let node = &mirrors.nodes[slot];
         if node.hard.promise < label.promise {
             return broken(
-                OracleId::LeaseBound,
+                Rule::LeaseBound,
                 node.id,
                 format!(
                     "{} sends a vote promise of {} to {}, but the promise on its disk is {} \
@@ -246,7 +246,7 @@ impl LeaseBound {
         }
 
         broken(
-            OracleId::LeaseBound,
+            Rule::LeaseBound,
             node,
             format!(
                 "{node} votes for {vote} in term {}, {} before its vote promise to {leader}, \
@@ -290,7 +290,7 @@ impl LeaseBound {
         }
 
         broken(
-            OracleId::LeaseBound,
+            Rule::LeaseBound,
             node,
             format!(
                 "{node} shortens the vote promise on its disk from {} by {}",
@@ -333,14 +333,14 @@ impl LeaseBound {
 
         if node.role != Role::Leader {
             return broken(
-                OracleId::LeaseBound,
+                Rule::LeaseBound,
                 id,
                 format!("{id} serves a lease read, but is a {}", node.role).about(&[&id]),
             );
         }
         if mirrors.newest_leader_term > term {
             return broken(
-                OracleId::LeaseBound,
+                Rule::LeaseBound,
                 id,
                 format!(
                     "{id} serves a lease read in term {term}, but term {} already has a leader",
@@ -353,7 +353,7 @@ impl LeaseBound {
         let holders = self.bound_to(slot, term, at);
         if !node.quorum.is_in(holders) {
             return broken(
-                OracleId::LeaseBound,
+                Rule::LeaseBound,
                 id,
                 format!(
                     "{id} serves a lease read in term {term}, but has no quorum for its lease: \
@@ -385,7 +385,7 @@ impl LeaseBound {
         match self.transfers.iter().find(can_still_win) {
             None => Ok(()),
             Some(transfer) => broken(
-                OracleId::LeaseBound,
+                Rule::LeaseBound,
                 id,
                 format!(
                     "{id} serves a lease read in term {term}, but its transfer target {} can \

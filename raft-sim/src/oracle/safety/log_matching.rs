@@ -9,7 +9,7 @@ use raft_core::{LogIndex, NodeId, Term};
 use crate::{
     collections::FixedMap,
     oracle::{
-        About, Check, OracleId, broken,
+        About, Check, Rule, broken,
         chain::{Chain, Link},
         mirrors::Mirrors,
     },
@@ -79,7 +79,7 @@ impl LogMatching {
         for entry in entries {
             if entry.position.index != expected {
                 return broken(
-                    OracleId::LogMatching,
+                    Rule::LogMatching,
                     node,
                     format!(
                         "the log of {node} holds an entry with index {} at index {expected}",
@@ -107,7 +107,7 @@ impl LogMatching {
         while let Some(link) = chain.link(index) {
             if link.term < before {
                 return broken(
-                    OracleId::LogMatching,
+                    Rule::LogMatching,
                     node,
                     format!(
                         "terms decrease along the log of {node} ({location}): term {before} at \
@@ -159,7 +159,7 @@ impl LogMatching {
         }
 
         broken(
-            OracleId::LogMatching,
+            Rule::LogMatching,
             node,
             format!(
                 "the log of {node} ({location}) differs at or before index {index}, term {}, from \
@@ -177,7 +177,7 @@ mod tests {
     use rand_chacha::ChaCha8Rng;
 
     use super::*;
-    use crate::oracle::OracleId::LogMatching as ID;
+    use crate::oracle::Rule::LogMatching as ID;
     use crate::oracle::testkit::{Kit, entry, other_entry};
 
     #[test]

@@ -8,7 +8,7 @@
 use raft_core::{LogIndex, NodeId, Role, Term};
 
 use crate::{
-    oracle::{About, Check, OracleId, broken},
+    oracle::{About, Check, Rule, broken},
     process::{Changed, HardRecord, NodeView, PeerView},
 };
 
@@ -25,7 +25,7 @@ pub(crate) struct Monotone {
 
 fn report_decrease(node: NodeId, value: &str, before: u64, after: u64) -> Check {
     broken(
-        OracleId::Monotone,
+        Rule::Monotone,
         node,
         format!("{value} of {node} fell from {before} to {after}").about(&[&node]),
     )
@@ -47,7 +47,7 @@ impl Monotone {
         }
         if view.commit > committed {
             return broken(
-                OracleId::Monotone,
+                Rule::Monotone,
                 node,
                 format!(
                     "{node} starts with commit index {}, but nothing above {committed} was ever \
@@ -97,7 +97,7 @@ impl Monotone {
         for peer in &after.peers {
             if peer.next <= peer.matched && !self.next_is_a_guess {
                 return broken(
-                    OracleId::Monotone,
+                    Rule::Monotone,
                     node,
                     format!(
                         "{node} would send {} entry {} next, although that follower already \
@@ -118,7 +118,7 @@ impl Monotone {
                 && !self.may_be_another_disk(after, peer)
             {
                 return broken(
-                    OracleId::Monotone,
+                    Rule::Monotone,
                     node,
                     format!(
                         "the match index of {} at leader {node} fell from {} to {} within term {}",
@@ -157,7 +157,7 @@ impl Monotone {
 fn check_applied_is_committed(node: NodeId, view: &NodeView) -> Check {
     if view.applied > view.commit {
         return broken(
-            OracleId::Monotone,
+            Rule::Monotone,
             node,
             format!(
                 "{node} applied entry {}, which is above its commit index {}",
@@ -172,7 +172,7 @@ fn check_applied_is_committed(node: NodeId, view: &NodeView) -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle::OracleId::Monotone as ID;
+    use crate::oracle::Rule::Monotone as ID;
     use crate::oracle::testkit::{Kit, hard};
 
     #[test]

@@ -8,7 +8,7 @@
 
 use raft_core::{LogIndex, NodeId};
 
-use crate::oracle::{About, Check, Details, Op, OracleId, broken, ops::Ops};
+use crate::oracle::{About, Check, Details, Op, Rule, broken, ops::Ops};
 
 /// The words by which a message says that an acknowledged write has taken effect nowhere.
 pub(crate) const NEVER_APPLIED: &str = "no node has applied it";
@@ -28,7 +28,7 @@ struct AcknowledgedWrite {
 }
 
 fn violation(node: Option<NodeId>, details: Details) -> Check {
-    broken(OracleId::NothingLost, node, details)
+    broken(Rule::NothingLost, node, details)
 }
 
 /// Reports that `node` rejected `op` as having no effect, although it was applied at `index`.
@@ -190,7 +190,7 @@ impl NothingLost {
 mod tests {
     use super::*;
     use crate::oracle::testkit::{Kit, Outcome};
-    use crate::oracle::{Observation, OracleId::NothingLost};
+    use crate::oracle::{Observation, Rule::NothingLost};
 
     fn applied(kit: &mut Kit, op: u64, index: u64) -> Outcome {
         kit.observe(Observation::OpApplied { op, index: LogIndex(index) })

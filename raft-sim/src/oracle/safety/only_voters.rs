@@ -14,7 +14,7 @@ use raft_core::{LogIndex, Role, Term};
 use crate::{
     explain::evidence::Topic,
     oracle::{
-        About, Check, OracleId, broken,
+        About, Check, Rule, broken,
         mirrors::{Mirrors, NODES_MAX, Quorum},
     },
     process::{Claim, MessageKind, MessageLabel, NodeView},
@@ -166,7 +166,7 @@ impl OnlyVoters {
         }
 
         broken(
-            OracleId::OnlyVotersCount,
+            Rule::OnlyVotersCount,
             node.id,
             format!(
                 "{} leads term {term}, but {} voted for it{}",
@@ -206,7 +206,7 @@ impl OnlyVoters {
                 return Ok(());
             }
             return broken(
-                OracleId::OnlyVotersCount,
+                Rule::OnlyVotersCount,
                 node.id,
                 format!(
                     "{} commits up to {commit} as a {}, but no leader has committed beyond {}",
@@ -230,7 +230,7 @@ impl OnlyVoters {
         }
 
         broken(
-            OracleId::OnlyVotersCount,
+            Rule::OnlyVotersCount,
             node.id,
             format!(
                 "{} commits up to {commit}, but {} acknowledged that index{}",
@@ -290,7 +290,7 @@ fn check_configuration(mirrors: &Mirrors, slot: usize) -> Check {
         names(node.quorum),
         names(newest.quorum)
     );
-    broken(OracleId::OnlyVotersCount, id, details.about(&[&id, &position]))
+    broken(Rule::OnlyVotersCount, id, details.about(&[&id, &position]))
 }
 
 /// Formats the nodes in `set` that replied but are not voters of `quorum`, for violation messages.

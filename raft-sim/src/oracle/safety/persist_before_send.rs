@@ -9,7 +9,7 @@ use raft_core::{LogIndex, LogPosition, NodeId, Term};
 use crate::{
     collections::FixedMap,
     explain::evidence::Topic,
-    oracle::{About, Check, Details, OracleId, broken, mirrors::Mirrors},
+    oracle::{About, Check, Details, Rule, broken, mirrors::Mirrors},
     process::{Claim, MessageLabel},
 };
 
@@ -153,7 +153,7 @@ impl PersistBeforeSend {
                     Some(link) => format!("the entry of term {}", link.term),
                 };
                 broken(
-                    OracleId::PersistBeforeSend,
+                    Rule::PersistBeforeSend,
                     node.id,
                     format!(
                         "{} acknowledges up to {upto} to {}, leader of term {}, but its disk \
@@ -180,7 +180,7 @@ impl PersistBeforeSend {
         let kind = label.kind.name();
         let details =
             state.within(|state| format!("{kind} of {node} was sent before {state} was durable"));
-        broken(OracleId::PersistBeforeSend, node, details)
+        broken(Rule::PersistBeforeSend, node, details)
     }
 }
 
@@ -189,7 +189,7 @@ mod tests {
     use super::*;
     use crate::{
         oracle::{
-            OracleId::PersistBeforeSend as ID,
+            Rule::PersistBeforeSend as ID,
             testkit::{ALL, Kit, entry, hard},
         },
         process::Promises,

@@ -5,7 +5,7 @@
 
 use raft_core::Term;
 
-use crate::oracle::{About, Check, OracleId, broken, mirrors::Mirrors};
+use crate::oracle::{About, Check, Rule, broken, mirrors::Mirrors};
 
 /// The `leader-holds-durable-quorum` oracle.
 #[derive(Clone, Debug, Default)]
@@ -35,7 +35,7 @@ impl QuorumAtElection {
         }
 
         broken(
-            OracleId::LeaderHoldsDurableQuorum,
+            Rule::LeaderHoldsDurableQuorum,
             node,
             format!(
                 "{node} leads term {term}, but {} ever persisted a vote for it",
@@ -48,7 +48,7 @@ impl QuorumAtElection {
 
 #[cfg(test)]
 mod tests {
-    use crate::oracle::OracleId::LeaderHoldsDurableQuorum;
+    use crate::oracle::Rule::LeaderHoldsDurableQuorum;
     use crate::oracle::testkit::Kit;
 
     #[test]

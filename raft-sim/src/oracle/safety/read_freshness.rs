@@ -15,7 +15,7 @@ use raft_core::{LogIndex, NodeId};
 use crate::{
     collections::FixedMap,
     oracle::{
-        About, Check, Defect, Op, OracleId, broken,
+        About, Check, Defect, Op, Rule, broken,
         contacts::{Contacts, ROUNDING_NS},
     },
     units::{Ns, time},
@@ -103,7 +103,7 @@ impl ReadFreshness {
         self.checks += 1;
         if index < min_index {
             return broken(
-                OracleId::ReadFreshness,
+                Rule::ReadFreshness,
                 node,
                 format!(
                     "{node} serves read {op} at index {index}, but the client asked for at \
@@ -128,7 +128,7 @@ impl ReadFreshness {
         }
 
         broken(
-            OracleId::ReadFreshness,
+            Rule::ReadFreshness,
             node,
             match age {
                 Some(age) => format!(
@@ -155,7 +155,7 @@ impl ReadFreshness {
             self.checks += 1;
             if index < floor {
                 return broken(
-                    OracleId::ReadFreshness,
+                    Rule::ReadFreshness,
                     None,
                     format!(
                         "read {op} saw the state at index {index}, but {floor} was acknowledged \
@@ -175,7 +175,7 @@ impl ReadFreshness {
 mod tests {
     use crate::oracle::testkit::{ALL, Kit, Outcome};
     use crate::{
-        oracle::{Observation, OracleId::ReadFreshness, Rule, RuleSet},
+        oracle::{Observation, Rule, Rule::ReadFreshness},
         process::{MessageKind, MessageLabel, NodeView, Promises},
         workload::reads::Level,
     };
@@ -337,14 +337,14 @@ mod tests {
     #[test]
     fn an_ignored_rule_does_not_hide_a_forbidden_step() {
         let release_unconfirmed_read = |ignored: &[Rule]| {
-            let mut kit = Kit::settled(3);
-            kit.oracles = kit.oracles.with_step_rules().ignoring(RuleSet::default().with(ignored));
+            let mut kit = Kit::with(3, ALL, ignored).settle();
+            kit.oracles = kit.oracles.with_step_rules();
             kit.oracles.demand_confirmed_reads();
 
             send_heartbeat(&mut kit, 7);
             invoke(&mut kit, 1);
             kit.observe(Observation::OpAccepted { op: 1, node: NodeId(1) }).unwrap();
-            kit.observe(ready(1, Level::Linearizable, 3, 0)).map_err(|violation| violation.rule())
+            kit.observe(ready(1, Level::Linearizable, 3, 0)).map_err(|violation| violation.rule)
         };
 
         assert_eq!(release_unconfirmed_read(&[]), Err(Rule::ReadQuorumConfirmed));

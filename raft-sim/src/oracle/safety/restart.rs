@@ -2,7 +2,7 @@
 
 use raft_core::NodeId;
 
-use crate::oracle::{Check, Defect, Details, OracleId, broken};
+use crate::oracle::{Check, Defect, Details, Rule, broken};
 
 /// The named values of a node that follow from its disk alone.
 type DurableState = [(&'static str, String)];
@@ -29,7 +29,7 @@ pub(crate) fn compare(
             let reason = Details::quote(format!(
                 "{node}: a restart would change its {name}: {before} before, {after} after"
             ));
-            return broken(OracleId::SameAfterRestart, node, reason);
+            return broken(Rule::SameAfterRestart, node, reason);
         }
     }
     Ok(())

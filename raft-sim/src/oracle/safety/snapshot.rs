@@ -9,7 +9,7 @@ use raft_core::{LogIndex, NodeId, SnapshotMeta};
 
 use crate::{
     collections::FixedMap,
-    oracle::{About, Check, OracleId, broken, mirrors::Mirrors},
+    oracle::{About, Check, Rule, broken, mirrors::Mirrors},
 };
 
 /// The `snapshot-agrees` oracle.
@@ -45,7 +45,7 @@ impl SnapshotAgrees {
         let committed = mirrors.committed.link(index).map(|link| link.term);
         if committed != Some(meta.position.term) {
             return broken(
-                OracleId::SnapshotAgrees,
+                Rule::SnapshotAgrees,
                 node,
                 match committed {
                     Some(term) => format!(
@@ -65,7 +65,7 @@ impl SnapshotAgrees {
         self.check_state(node, index, machine, expected)?;
         match self.recorded.get(&index) {
             Some(recorded) if !self.agree(recorded, meta) => broken(
-                OracleId::SnapshotAgrees,
+                Rule::SnapshotAgrees,
                 node,
                 format!(
                     "the snapshot of {node} has the metadata {meta:?}, but another node \
@@ -117,7 +117,7 @@ impl SnapshotAgrees {
         }
 
         broken(
-            OracleId::SnapshotAgrees,
+            Rule::SnapshotAgrees,
             node,
             format!(
                 "the snapshot of {node} at index {index} differs from the state that results \

@@ -8,7 +8,7 @@ use raft_core::{NodeId, Term};
 
 use crate::{
     collections::FixedMap,
-    oracle::{About, Check, OracleId, broken, mirrors::NODES_MAX},
+    oracle::{About, Check, Rule, broken, mirrors::NODES_MAX},
     process::{Claim, HardRecord, Liberties, MessageLabel, NodeView},
 };
 
@@ -142,7 +142,7 @@ impl Vote {
                     Some(vote) if self.is_leader_of(after.term, vote) => Ok(()),
                     Some(vote) => report_second_vote(node, after.term, previous, vote, "its view"),
                     None => broken(
-                        OracleId::OneVotePerTerm,
+                        Rule::OneVotePerTerm,
                         node,
                         format!("{node} forgot its vote for {previous} within term {}", after.term)
                             .about(&[&node, &previous, &after.term]),
@@ -202,7 +202,7 @@ impl Vote {
             (None, Some(previous)) if before.term == hard.term => {
                 self.checks += 1;
                 broken(
-                    OracleId::OneVotePerTerm,
+                    Rule::OneVotePerTerm,
                     node,
                     format!(
                         "{node} erased its vote for {previous} in term {} from its disk",
@@ -225,7 +225,7 @@ fn report_second_vote(
     source: &str,
 ) -> Check {
     broken(
-        OracleId::OneVotePerTerm,
+        Rule::OneVotePerTerm,
         node,
         format!("{node} voted for {previous} in term {term} and now for {vote}, seen in {source}")
             .about(&[&node, &previous, &vote, &term]),
@@ -238,7 +238,7 @@ mod tests {
 
     use super::*;
     use crate::oracle::testkit::{ALL, Kit, hard};
-    use crate::{oracle::OracleId::OneVotePerTerm, process::Promises};
+    use crate::{oracle::Rule::OneVotePerTerm, process::Promises};
 
     /// Returns a cluster without the `persist-before-send` oracle, for tests that send votes that
     /// were never persisted.

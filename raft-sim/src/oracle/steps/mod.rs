@@ -186,7 +186,7 @@ mod tests {
 
         let label = &MessageLabel::plain(MessageKind::SNAPSHOT, Term(1));
         kit.observe(Observation::Delivered { node: NodeId(2), from: NodeId(1), label }).unwrap();
-        assert_eq!(kit.log(2, 4, &[]).unwrap_err().rule(), Rule::TruncateOnConflict);
+        assert_eq!(kit.log(2, 4, &[]).unwrap_err().rule, Rule::TruncateOnConflict);
     }
 
     #[test]
@@ -205,7 +205,7 @@ mod tests {
         ignore_newer_term(&mut kit).unwrap();
 
         // The node's message has shown that it is enabled again.
-        assert_eq!(ignore_newer_term(&mut kit).unwrap_err().rule(), Rule::TermRespected);
+        assert_eq!(ignore_newer_term(&mut kit).unwrap_err().rule, Rule::TermRespected);
     }
 
     /// Makes n2 read the messages that `labels` describe, show its victory in term 2 at the time of
@@ -235,8 +235,8 @@ mod tests {
         let request = &MessageLabel::request_vote(Term(3), LogPosition::ZERO);
 
         lead_after([vote, request], true).unwrap();
-        assert_eq!(lead_after([vote, request], false).unwrap_err().rule(), Rule::TermRespected);
-        assert_eq!(lead_after([request, vote], true).unwrap_err().rule(), Rule::TermRespected);
+        assert_eq!(lead_after([vote, request], false).unwrap_err().rule, Rule::TermRespected);
+        assert_eq!(lead_after([request, vote], true).unwrap_err().rule, Rule::TermRespected);
     }
 
     #[test]
@@ -260,6 +260,6 @@ mod tests {
         };
 
         drop_log_after_commit(3).unwrap();
-        assert_eq!(drop_log_after_commit(1).unwrap_err().rule(), Rule::TruncateOnConflict);
+        assert_eq!(drop_log_after_commit(1).unwrap_err().rule, Rule::TruncateOnConflict);
     }
 }

@@ -58,7 +58,6 @@ use self::{
 use crate::{
     digest::Digest,
     fuzz::guard,
-    oracle::RuleSet,
     runtime,
     story::{lines, words},
 };
@@ -296,7 +295,7 @@ where
         let shared = versions.clone();
         let execute = Arc::new(move |schedule: &_, workload, options: &_| {
             let application = UserApplication::<F, Old>::new(shared.clone(), workload);
-            let run = || runtime::run(&application, schedule, options, RuleSet::default());
+            let run = || runtime::run(&application, schedule, options);
             (guard::catch(run), application.into_log())
         });
         Runner { versions, execute, rollout }

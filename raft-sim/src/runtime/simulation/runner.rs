@@ -266,7 +266,7 @@ impl Runner {
 
         // One rule has several defects, and a reason starts with the name of its defect.
         let kind = |violation: &Violation| {
-            (violation.rule(), violation.reason.split(':').next().map(without_digits))
+            (violation.rule, violation.reason.split(':').next().map(without_digits))
         };
         let attempt = |schedule: &Schedule| {
             let candidate =

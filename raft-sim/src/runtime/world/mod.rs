@@ -47,7 +47,7 @@ use super::{
 };
 use crate::{
     fault::fates::Fates,
-    oracle::{Checked, Defect, OracleId, OracleLevel, OracleSetup, Oracles, Phase, RuleSet},
+    oracle::{Checked, Defect, OracleLevel, OracleSetup, Oracles, Phase, Rule},
     outcome::{FatesMet, LinHow, RunOptions, RunOutcome, RunStats, Verdict},
     process::Promises,
     schedule::{Schedule, plan::AxisId},
@@ -130,7 +130,6 @@ struct World<'a, A: Application> {
     application: &'a A,
     schedule: &'a Schedule,
     options: &'a RunOptions,
-    ignored: RuleSet,
     sizes: Sizes,
     fates: Fates,
     queue: Queue<Event>,
@@ -174,24 +173,23 @@ struct World<'a, A: Application> {
     stats: RunStats,
 }
 
-/// Runs `schedule` on a cluster that replicates `application`, without checking the `ignored` rules.
+/// Runs `schedule` on a cluster that replicates `application`.
 pub(crate) fn run<A: Application>(
     application: &A,
     schedule: &Schedule,
     options: &RunOptions,
-    ignored: RuleSet,
 ) -> RunOutcome {
     if let Err(impossible) = schedule.check() {
         return refused(&impossible.to_string());
     }
 
-    let mut world = World::new(application, schedule, options, ignored);
+    let mut world = World::new(application, schedule, options);
     world.queue_schedule();
     world.run_until(Ns::MAX);
     world.finish()
 }
 
-fn oracles(schedule: &Schedule, options: &RunOptions, ignored: RuleSet) -> Oracles {
+fn oracles(schedule: &Schedule, options: &RunOptions) -> Oracles {
     let voters: Vec<NodeId> = (1..=u64::from(schedule.plan.voters)).map(NodeId).collect();
     let setup = OracleSetup {
         voters: &voters,
@@ -200,7 +198,7 @@ fn oracles(schedule: &Schedule, options: &RunOptions, ignored: RuleSet) -> Oracl
         level: options.oracles,
         clock_error_ppm: schedule.plan.knobs.clock_error(),
     };
-    Oracles::new(setup).with_step_rules().ignoring(ignored)
+    Oracles::new(setup).with_step_rules()
 }
 
 /// Returns the index of the server that runs `node`. Node IDs start at 1.
@@ -242,12 +240,7 @@ fn create_hosts<'a, A: Application>(schedule: &'a Schedule, fates: &Fates) -> Ve
 }
 
 impl<'a, A: Application> World<'a, A> {
-    fn new(
-        application: &'a A,
-        schedule: &'a Schedule,
-        options: &'a RunOptions,
-        ignored: RuleSet,
-    ) -> Self {
+    fn new(application: &'a A, schedule: &'a Schedule, options: &'a RunOptions) -> Self {
         let fates = Fates::new(schedule, options.materialise);
         let sizes = Sizes::of(schedule, &fates);
         let nodes = 1..=u64::from(schedule.plan.nodes());
@@ -260,10 +253,9 @@ impl<'a, A: Application> World<'a, A> {
             application,
             schedule,
             options,
-            ignored,
             sizes,
             queue: Queue::new(),
-            watch: Watch::new(oracles(schedule, options, ignored), options.trace),
+            watch: Watch::new(oracles(schedule, options), options.trace),
             reporter: Reporter::new(LogIndex::ZERO),
             ledger: SharedLedger::new::<A::Machine>(options.trace),
             net,
@@ -310,7 +302,7 @@ impl<'a, A: Application> World<'a, A> {
 
     /// Records the result of a check.
     fn record(&mut self, (defect, check): Checked) {
-        self.watch.record(defect.rule().oracle(), check);
+        self.watch.record(defect.rule(), check);
     }
 
     /// Exchanges the time, the notes and the results of checks with the ledger.
@@ -328,7 +320,7 @@ impl<'a, A: Application> World<'a, A> {
 
         for (defect, check) in ledger.checks.drain(..) {
             self.watch.digest.word(defect as u64);
-            self.watch.record(defect.rule().oracle(), check);
+            self.watch.record(defect.rule(), check);
         }
     }
 
@@ -485,7 +477,7 @@ impl<'a, A: Application> World<'a, A> {
         stats.commits = ledger.commands();
         stats.events = self.watch.events;
         stats.virtual_ns = self.watch.now;
-        if self.watch.oracles.is_on(OracleId::Linearizable) {
+        if self.watch.oracles.is_on(Rule::Linearizable) {
             stats.lin = LinHow::Witness;
         }
         stats

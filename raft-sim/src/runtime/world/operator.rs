@@ -314,7 +314,7 @@ impl<'a, A: Application> World<'a, A> {
         self.collect_counts();
 
         self.ledger.lock().rewind(backup.index);
-        self.watch.oracles = oracles(self.schedule, self.options, self.ignored);
+        self.watch.oracles = oracles(self.schedule, self.options);
         self.reporter = Reporter::new(LogIndex::ZERO);
         self.highest_commit = LogIndex::ZERO;
         self.note(|| format!("a new cluster starts from the backup up to index {}", backup.index));

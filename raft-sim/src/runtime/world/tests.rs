@@ -4,7 +4,7 @@ use raft_core::Term;
 
 use super::World;
 use crate::{
-    oracle::{Defect, Phase, Rule, RuleSet},
+    oracle::{Defect, Phase, Rule},
     outcome::{RunOptions, Verdict},
     runtime::{sample::Sample, system},
     schedule::{Schedule, swarm},
@@ -56,7 +56,7 @@ fn a_server_that_starts_from_an_older_directory_has_lost_durable_writes() {
     let options = RunOptions::default();
     let election_ns = schedule.plan.knobs.election_ns;
 
-    let mut world = World::new(&sample, &schedule, &options, RuleSet::default());
+    let mut world = World::new(&sample, &schedule, &options);
     world.queue_schedule();
     world.run_until(4 * election_ns);
     let older = world.servers[0].disk.fork();
@@ -67,7 +67,7 @@ fn a_server_that_starts_from_an_older_directory_has_lost_durable_writes() {
     world.run_until(11 * election_ns);
 
     let Verdict::Violation(violation) = world.finish().verdict else { panic!("no violation") };
-    assert_eq!(violation.rule(), Rule::StoreDurable);
+    assert_eq!(violation.rule, Rule::StoreDurable);
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn a_leader_whose_disk_hangs_is_replaced_long_before_it_counts_as_stalled() {
     let sample = Sample { padding: 0, ballast: 0 };
     let options = RunOptions::default();
 
-    let mut world = World::new(&sample, &schedule, &options, RuleSet::default());
+    let mut world = World::new(&sample, &schedule, &options);
     world.queue_schedule();
     world.run_until(3 * SECOND_NS);
     let hung = world.leader().unwrap();
@@ -102,7 +102,7 @@ fn violation_after(tamper: impl FnOnce(&mut World<'_, Sample>, usize)) -> String
     let sample = Sample { padding: 0, ballast: 0 };
     let options = RunOptions::default();
 
-    let mut world = World::new(&sample, &schedule, &options, RuleSet::default());
+    let mut world = World::new(&sample, &schedule, &options);
     world.queue_schedule();
     world.run_until(6 * schedule.plan.knobs.election_ns);
 

@@ -4,7 +4,7 @@
 //! the driver contract. The self-test requires the intended oracle to fire with the bug, and no
 //! oracle to fire without it.
 
-use crate::oracle::OracleId;
+use crate::oracle::Rule;
 
 /// A planted bug for which the exhaustive enum [`Bug`] has no variant. Its number is the variant of its
 /// system, which exported tests contain.
@@ -64,11 +64,11 @@ macro_rules! bugs {
         /// # Examples
         ///
         /// ```
-        /// use raft_sim::{naive::Bug, oracle::OracleId};
+        /// use raft_sim::{naive::Bug, oracle::Rule};
         ///
         /// let system = Bug::VoteCleared.as_system();
         /// assert_eq!(system.name, "naive+vote-cleared");
-        /// assert_eq!(Bug::VoteCleared.breaks(), Some(OracleId::OneVotePerTerm));
+        /// assert_eq!(Bug::VoteCleared.breaks(), Some(Rule::OneVotePerTerm));
         /// ```
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u8)]
@@ -94,7 +94,7 @@ macro_rules! bugs {
             /// Returns the oracle that should catch this bug, or `None` for the bug-free system and
             /// for the planted panic.
             #[must_use]
-            pub const fn breaks(self) -> Option<OracleId> {
+            pub const fn breaks(self) -> Option<Rule> {
                 match self { $(Self::$variant => $breaks),+ }
             }
 
@@ -112,92 +112,92 @@ bugs! {
     /// No bug: the correct naive Raft.
     None => "naive", None;
     /// A leader that restarts resumes leadership of its term without an election.
-    ReignResumed => "naive+reign-resumed", Some(OracleId::ElectionSafety);
+    ReignResumed => "naive+reign-resumed", Some(Rule::ElectionSafety);
     /// A candidate clears its vote when it learns of the leader of its term.
-    VoteCleared => "naive+vote-cleared", Some(OracleId::OneVotePerTerm);
+    VoteCleared => "naive+vote-cleared", Some(Rule::OneVotePerTerm);
     /// A candidate treats half of the voters as a majority.
-    HalfIsMajority => "naive+half-is-majority", Some(OracleId::LeaderHoldsDurableQuorum);
+    HalfIsMajority => "naive+half-is-majority", Some(Rule::LeaderHoldsDurableQuorum);
     /// A candidate counts its own vote before it is durable.
-    SelfVoteEarly => "naive+self-vote-early", Some(OracleId::LeaderHoldsDurableQuorum);
+    SelfVoteEarly => "naive+self-vote-early", Some(Rule::LeaderHoldsDurableQuorum);
     /// A follower adopts the leader's commit index even if it is lower than its own.
-    CommitRegress => "naive+commit-regress", Some(OracleId::Monotone);
+    CommitRegress => "naive+commit-regress", Some(Rule::Monotone);
     /// A leader overwrites a follower's match index with the lower value from a stale response.
-    MatchAssigned => "naive+match-assigned", Some(OracleId::Monotone);
+    MatchAssigned => "naive+match-assigned", Some(Rule::Monotone);
     /// A leader truncates its own log to match a follower that rejected an append.
-    LeaderTruncates => "naive+leader-truncates", Some(OracleId::LeaderAppendOnly);
+    LeaderTruncates => "naive+leader-truncates", Some(Rule::LeaderAppendOnly);
     /// A follower does not check the term of the entry that precedes the appended ones.
-    PrevCheckSkipped => "naive+prev-check-skipped", Some(OracleId::LogMatching);
+    PrevCheckSkipped => "naive+prev-check-skipped", Some(Rule::LogMatching);
     /// A voter grants its vote without checking that the candidate's log is up to date.
-    VoteWithoutLog => "naive+vote-without-log", Some(OracleId::LeaderCompleteness);
+    VoteWithoutLog => "naive+vote-without-log", Some(Rule::LeaderCompleteness);
     /// A leader commits entries of earlier terms by counting replicas. To expose this, it delays
     /// sending its own entries for a few election timeouts.
-    OldTermCommit => "naive+old-term-commit", Some(OracleId::LeaderCompleteness);
+    OldTermCommit => "naive+old-term-commit", Some(Rule::LeaderCompleteness);
     /// A follower bounds its commit index by its last entry, rather than by the last entry known to
     /// match the leader's.
-    CommitByLast => "naive+commit-by-last", Some(OracleId::CommittedImmutable);
+    CommitByLast => "naive+commit-by-last", Some(Rule::CommittedImmutable);
     /// A follower truncates its log after the entries of a stale append.
-    TruncateOnStale => "naive+truncate-on-stale", Some(OracleId::CommittedImmutable);
+    TruncateOnStale => "naive+truncate-on-stale", Some(Rule::CommittedImmutable);
     /// A leader counts its own entries towards a commit before they are durable.
-    OwnMatchEarly => "naive+own-match-early", Some(OracleId::CommittedDurable);
+    OwnMatchEarly => "naive+own-match-early", Some(Rule::CommittedDurable);
     /// A voter sends its vote before the vote is durable.
-    VoteBeforeFsync => "naive+vote-before-fsync", Some(OracleId::PersistBeforeSend);
+    VoteBeforeFsync => "naive+vote-before-fsync", Some(Rule::PersistBeforeSend);
     /// A candidate sends vote requests before its own vote is durable.
-    RequestBeforeFsync => "naive+request-before-fsync", Some(OracleId::PersistBeforeSend);
+    RequestBeforeFsync => "naive+request-before-fsync", Some(Rule::PersistBeforeSend);
     /// A follower acknowledges an append before the entries are durable.
-    AckBeforeFsync => "naive+ack-before-fsync", Some(OracleId::PersistBeforeSend);
+    AckBeforeFsync => "naive+ack-before-fsync", Some(Rule::PersistBeforeSend);
     /// The vote is never persisted.
-    VoteNotWritten => "naive+vote-not-written", Some(OracleId::PersistBeforeSend);
+    VoteNotWritten => "naive+vote-not-written", Some(Rule::PersistBeforeSend);
     /// A leader applies entries that are durable locally but not committed.
-    ApplyEarly => "naive+apply-early", Some(OracleId::ApplyOnceInOrder);
+    ApplyEarly => "naive+apply-early", Some(Rule::ApplyOnceInOrder);
     /// A leader that steps down applies its last applied entry again.
-    ApplyAgain => "naive+apply-again", Some(OracleId::ApplyOnceInOrder);
+    ApplyAgain => "naive+apply-again", Some(Rule::ApplyOnceInOrder);
     /// A node skips an entry when it has several to apply.
-    ApplySkips => "naive+apply-skips", Some(OracleId::ApplyOnceInOrder);
+    ApplySkips => "naive+apply-skips", Some(Rule::ApplyOnceInOrder);
     /// A leader serves reads without confirming its leadership with a quorum.
-    ReadWithoutRound => "naive+read-without-round", Some(OracleId::ReadFreshness);
+    ReadWithoutRound => "naive+read-without-round", Some(Rule::ReadFreshness);
     /// A leader serves reads before it has committed an entry of its own term.
-    ReadBeforeOwnTerm => "naive+read-before-own-term", Some(OracleId::ReadFreshness);
+    ReadBeforeOwnTerm => "naive+read-before-own-term", Some(Rule::ReadFreshness);
     /// A leader ignores the limit on appends in flight.
-    WindowIgnored => "naive+window-ignored", Some(OracleId::Bounded);
+    WindowIgnored => "naive+window-ignored", Some(Rule::Bounded);
     /// The count of pending proposals is never decremented.
-    ProposalsStayOpen => "naive+proposals-stay-open", Some(OracleId::Bounded);
+    ProposalsStayOpen => "naive+proposals-stay-open", Some(Rule::Bounded);
     /// While no leader is known, proposals are buffered without a limit on their number.
-    KeptWithoutLimit => "naive+kept-without-limit", Some(OracleId::Bounded);
+    KeptWithoutLimit => "naive+kept-without-limit", Some(Rule::Bounded);
     /// While no leader is known, proposals are buffered without a limit on their size.
-    KeptBytesIgnored => "naive+kept-bytes-ignored", Some(OracleId::Bounded);
+    KeptBytesIgnored => "naive+kept-bytes-ignored", Some(Rule::Bounded);
     /// Operator requests stay pending forever.
-    RequestsStayOpen => "naive+requests-stay-open", Some(OracleId::Bounded);
+    RequestsStayOpen => "naive+requests-stay-open", Some(Rule::Bounded);
     /// A proposal that is applied after its node lost leadership is reported as ended twice.
-    TicketTwice => "naive+ticket-twice", Some(OracleId::LaneOrder);
+    TicketTwice => "naive+ticket-twice", Some(Rule::LaneOrder);
     /// The last entry of a batch is emitted in a separate write, before the entries that precede
     /// it.
-    WritesSwapped => "naive+writes-swapped", Some(OracleId::LaneOrder);
+    WritesSwapped => "naive+writes-swapped", Some(Rule::LaneOrder);
     /// Election timeouts depend on a global counter, which makes runs nondeterministic.
-    HiddenCounter => "naive+hidden-counter", Some(OracleId::Pure);
+    HiddenCounter => "naive+hidden-counter", Some(Rule::Pure);
     /// The leader never sends entries to its last follower again once that follower has rejected an
     /// append.
-    ProbeStuck => "naive+probe-stuck", Some(OracleId::Converges);
+    ProbeStuck => "naive+probe-stuck", Some(Rule::Converges);
     /// A follower that has ever received a message from a leader rejects all candidates forever.
-    StickyForEver => "naive+sticky-for-ever", Some(OracleId::Live);
+    StickyForEver => "naive+sticky-for-ever", Some(Rule::Live);
     /// A candidate that loses an election never starts another.
-    CandidateGivesUp => "naive+candidate-gives-up", Some(OracleId::Live);
+    CandidateGivesUp => "naive+candidate-gives-up", Some(Rule::Live);
     /// A leader that steps down reports its pending proposals as rejected, although they may still
     /// commit.
-    RefusedThoughOpen => "naive+refused-though-open", Some(OracleId::NothingLost);
+    RefusedThoughOpen => "naive+refused-though-open", Some(Rule::NothingLost);
     /// A leader panics when it appends an entry at index 20 or higher.
     Panics => "naive+panics", None;
     /// The leader corrupts one command in sixteen before replicating it.
-    CommandGarbled => "naive+command-garbled", Some(OracleId::Linearizable);
+    CommandGarbled => "naive+command-garbled", Some(Rule::Linearizable);
     /// On any operator request, the leader makes itself the only voter.
-    VotersDropped => "naive+voters-dropped", Some(OracleId::ConfigurationSafety);
+    VotersDropped => "naive+voters-dropped", Some(Rule::ConfigurationSafety);
     /// On any operator request, the leader of an odd number of voters removes another voter, but
     /// still counts it towards quorums.
-    RemovedVoterCounts => "naive+removed-voter-counts", Some(OracleId::OnlyVotersCount);
+    RemovedVoterCounts => "naive+removed-voter-counts", Some(Rule::OnlyVotersCount);
     /// A leader starts its lease when a response arrives, instead of when the request was sent.
-    LeaseFromArrival => "naive+lease-from-arrival", Some(OracleId::LeaseBound);
+    LeaseFromArrival => "naive+lease-from-arrival", Some(Rule::LeaseBound);
     /// A voter grants a vote during the time in which it has promised its leader not to, which
     /// undermines the leader's lease.
-    PromiseBroken => "naive+promise-broken", Some(OracleId::LeaseBound);
+    PromiseBroken => "naive+promise-broken", Some(Rule::LeaseBound);
     /// A snapshot's metadata has a later term than its last entry.
-    SnapshotMisdated => "naive+snapshot-misdated", Some(OracleId::SnapshotAgrees);
+    SnapshotMisdated => "naive+snapshot-misdated", Some(Rule::SnapshotAgrees);
 }

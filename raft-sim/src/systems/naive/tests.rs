@@ -3,7 +3,7 @@
 
 use super::{Bug, systems};
 use crate::{
-    oracle::OracleId,
+    oracle::Rule,
     outcome::{RunOptions, RunOutcome, Verdict},
     schedule::{Schedule, swarm},
     system::System,
@@ -16,9 +16,9 @@ fn schedule_of(system: &System, seed: u64) -> Schedule {
     swarm::schedule(swarm::plan("default", seed).unwrap(), seed, system.name)
 }
 
-fn violated_oracle(outcome: &RunOutcome) -> Option<OracleId> {
+fn violated_oracle(outcome: &RunOutcome) -> Option<Rule> {
     match &outcome.verdict {
-        Verdict::Violation(violation) => Some(violation.oracle),
+        Verdict::Violation(violation) => Some(violation.rule.group()),
         _ => None,
     }
 }
@@ -62,7 +62,7 @@ fn every_bug_is_found_by_its_oracle_and_its_absence_is_clean() {
 
 #[test]
 fn every_oracle_has_a_bug() {
-    for oracle in OracleId::ALL {
+    for oracle in Rule::GROUPS {
         let planted = Bug::ALL.iter().any(|bug| bug.breaks() == Some(*oracle));
         assert!(planted || in_the_zoo(*oracle), "no planted bug breaks {oracle} first");
     }
@@ -70,7 +70,7 @@ fn every_oracle_has_a_bug() {
 
 /// Returns whether a patch in the bug zoo triggers `oracle`, either directly or once the first
 /// oracle is disabled. The zoo covers oracles that check more than the naive Raft guarantees.
-fn in_the_zoo(oracle: OracleId) -> bool {
+fn in_the_zoo(oracle: Rule) -> bool {
     let zoo = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/zoo")).unwrap();
     let lines = [format!("oracle = \"{oracle}\""), format!("# without it: {oracle}")];
     let files = zoo.map(|entry| entry.unwrap().path()).filter(|path| path.is_file());

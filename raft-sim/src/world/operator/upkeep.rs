@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use crate::{
-    oracle::{Defect, LeaderInTerm, OracleId, compare_restart},
+    oracle::{Defect, LeaderInTerm, Rule, compare_restart},
     schedule::{Fault, Operation, Schedule},
     world::{Event, World, event::tie, phases::Stage, queue::Class},
 };
@@ -81,7 +81,7 @@ impl World<'_> {
             }
             return true;
         }
-        self.watch.record(OracleId::Healthy, Ok(()));
+        self.watch.record(Rule::Healthy, Ok(()));
 
         let ineffective = self.monitors.borrow_mut().healthy.take_ineffective_request(self);
         if let Some((operation, check)) = ineffective {
@@ -211,7 +211,7 @@ impl World<'_> {
 
             let restarted = restarted.as_deref().map_err(|refused| refused.0.as_str());
             let check = compare_restart(host.id, &process.lasting(), restarted, &omitted);
-            self.watch.record(OracleId::SameAfterRestart, check);
+            self.watch.record(Rule::SameAfterRestart, check);
         }
     }
 }

@@ -10,7 +10,7 @@ use raft_core::{LogIndex, LogPosition, NodeId, Role, Term};
 use crate::{
     oracle::{
         Observation,
-        OracleId::LeaseBound,
+        Rule::LeaseBound,
         Violation,
         testkit::{Kit, hard},
     },
@@ -188,7 +188,7 @@ impl Scenario {
     #[track_caller]
     fn assert_violation(outcome: Result<(), Violation>, reason: &str) {
         let violation = outcome.expect_err("expected a violation of `lease-bound`");
-        assert_eq!(violation.oracle, LeaseBound, "{}", violation.reason);
+        assert_eq!(violation.rule, LeaseBound, "{}", violation.reason);
         assert!(violation.reason.contains(reason), "{}", violation.reason);
     }
 

@@ -6,7 +6,7 @@ use raft_core::{LogIndex, NodeId, Term};
 use crate::{
     oracle::{
         Observation,
-        OracleId::OnlyVotersCount,
+        Rule::OnlyVotersCount,
         testkit::{ALL, Kit},
     },
     process::{Claim, MessageKind, MessageLabel},

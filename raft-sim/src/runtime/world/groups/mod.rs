@@ -337,8 +337,7 @@ impl<'a, A: Application> World<'a, A> {
 
             for (defect, check) in ledger.checks.drain(..) {
                 self.watch.digest.word(defect as u64);
-                self.watch
-                    .record(defect.rule().oracle(), check.map_err(|broken| broken.in_group(name)));
+                self.watch.record(defect.rule(), check.map_err(|broken| broken.in_group(name)));
             }
         }
     }

@@ -91,7 +91,7 @@ impl<A: Application> World<'_, A> {
 #[cfg(test)]
 mod tests {
     use super::{super::changes::Deletion, *};
-    use crate::{oracle::RuleSet, outcome::RunOptions, runtime::sample::Sample, schedule::swarm};
+    use crate::{outcome::RunOptions, runtime::sample::Sample, schedule::swarm};
 
     /// Calls `test` with a cluster that has a catalogue and no faults, and has not run yet.
     fn with_cluster(test: impl FnOnce(&mut World<'_, Sample>)) {
@@ -101,7 +101,7 @@ mod tests {
         let sample = Sample { padding: 0, ballast: 0 };
         let options = RunOptions::default();
 
-        let mut world = World::new(&sample, &schedule, &options, RuleSet::default());
+        let mut world = World::new(&sample, &schedule, &options);
         world.queue_schedule();
         test(&mut world);
     }

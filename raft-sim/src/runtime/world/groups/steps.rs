@@ -120,10 +120,7 @@ impl<A: Application> World<'_, A> {
     fn checker(&mut self, group_index: usize, generation: usize) -> &mut Checker {
         let checkers = &mut self.groups.all[group_index].checkers;
         let checker = checkers.entry(generation).or_insert_with(|| Checker {
-            watch: Watch::detached(
-                oracles(self.schedule, self.options, self.ignored),
-                self.options.trace,
-            ),
+            watch: Watch::detached(oracles(self.schedule, self.options), self.options.trace),
             reporter: Reporter::new(LogIndex::ZERO),
             replicas: self.servers.iter().map(|_| None).collect(),
         });
