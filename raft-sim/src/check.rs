@@ -23,7 +23,7 @@ use crate::{
     },
     oracle::Rule,
     outcome::{RunOptions, RunOutcome, Verdict},
-    schedule::{Schedule, axes::AxisChoice, plan::Plan, swarm},
+    schedule::{Schedule, axes::AxisFilter, plan::Plan, swarm},
     story::{self, lines},
     system::System,
     trace::{
@@ -54,8 +54,9 @@ pub fn check(system: &System, plan: &Plan, seeds: Range<u64>) {
     let recipe = (0..RECOGNIZED_SEEDS).chain([seeds.start]).any(is_plan_of).then(|| Recipe {
         system: *system,
         profile: plan.profile.clone(),
-        axes: AxisChoice::default(),
+        axes: AxisFilter::default(),
         settings: Vec::new(),
+        script: None,
     });
 
     check_schedules(system, seeds, |seed| {

@@ -68,7 +68,7 @@
 //! # Modules
 //!
 //! The table lists the main modules, roughly from the highest layer to the lowest. Modules without
-//! a link are internal. Some of them are public only so that existing programs keep compiling.
+//! a link are internal. Some of them are public only for this crate's tests.
 //!
 //! | module | contents |
 //! | --- | --- |

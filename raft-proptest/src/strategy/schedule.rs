@@ -7,13 +7,13 @@
 
 use proptest::prelude::*;
 use raft_sim::{
-    fault::{
-        axes::AxisChoice,
-        plan::{Axis, Plan},
-        schedule::Schedule,
+    random::token::SeedToken,
+    schedule::{
+        Schedule,
+        axes::AxisFilter,
+        plan::{AxisId, Plan},
         swarm,
     },
-    random::token::SeedToken,
 };
 
 /// The parameters that identify one simulator run: a fault profile, a seed and the kinds of fault
@@ -26,7 +26,7 @@ pub struct RunChoice {
     pub seed: u64,
     /// The kinds of fault, such as message loss or power loss, that are disabled regardless of the
     /// seed.
-    pub without: Vec<Axis>,
+    pub without: Vec<AxisId>,
 }
 
 impl RunChoice {
@@ -35,7 +35,7 @@ impl RunChoice {
     /// # Errors
     /// Returns an error if the profile name is unknown.
     pub fn plan(&self) -> Result<Plan, swarm::UnknownProfile> {
-        let axes = AxisChoice { only: Vec::new(), without: self.without.clone() };
+        let axes = AxisFilter { only: Vec::new(), without: self.without.clone() };
         swarm::plan_with(self.profile, self.seed, &axes)
     }
 
@@ -66,9 +66,9 @@ impl RunChoice {
 /// Generates a simulator run of `profile` with a random seed and a random set of enabled fault
 /// kinds. Shrinking disables fault kinds and keeps the seed.
 pub fn run_choice(profile: &'static str) -> impl Strategy<Value = RunChoice> {
-    let enabled = proptest::collection::vec(any::<bool>(), Axis::ALL.len());
+    let enabled = proptest::collection::vec(any::<bool>(), AxisId::ALL.len());
     (any::<u64>().no_shrink(), enabled).prop_map(move |(seed, enabled)| {
-        let disabled = Axis::ALL.iter().zip(enabled).filter(|(_, enabled)| !enabled);
+        let disabled = AxisId::ALL.iter().zip(enabled).filter(|(_, enabled)| !enabled);
         RunChoice { profile, seed, without: disabled.map(|(axis, _)| *axis).collect() }
     })
 }

@@ -144,7 +144,7 @@ fn campaign_of(
     }
     let recipe = resolve::recipe(systems, &plan, seeds.profile.as_deref(), first)?;
     // A script fixes the cluster and its options, which makes some coverage points unreachable.
-    let gate = !args.no_vacuity_gate && recipe.script().is_none();
+    let gate = !args.no_vacuity_gate && recipe.script.is_none();
 
     Ok(Campaign {
         recipe,

@@ -46,17 +46,19 @@ mod subject;
 mod view;
 mod zoo;
 
-#[doc(hidden)]
-pub use crate::{error, exit};
-
 use std::process::ExitCode;
 
 use args::{Command, LaterCommand};
 use clap::{ArgMatches, FromArgMatches, Subcommand};
-use error::CliError;
-use exit::Exit;
 
-use crate::{fuzz::finding, host::Raft, pipe, system::System};
+use crate::{
+    error::{self, CliError},
+    exit::{self, Exit},
+    fuzz::finding,
+    host::Raft,
+    pipe,
+    system::System,
+};
 
 /// Runs the command line for the Raft core `R`, and returns the exit code.
 ///

@@ -20,7 +20,7 @@ use crate::{
     fuzz::recipe::{Setting, nanoseconds},
     oracle::Rule,
     random::token::{self, SeedArgument},
-    schedule::swarm,
+    schedule::swarm::ProfileId,
     system::System,
 };
 
@@ -227,8 +227,7 @@ pub(super) fn report_unmatched(filters: &[String], names: &[&str]) -> bool {
 
 /// Returns an error that lists the valid profiles unless `name` is one of them.
 pub(super) fn check_profile(name: &str) -> Result<(), CliError> {
-    let known: Vec<_> = swarm::PROFILES.iter().map(|profile| profile.name).collect();
-    find_by_names("profile", &[name.to_owned()], &known, |name| name).map(drop)
+    find_by_names("profile", &[name.to_owned()], ProfileId::ALL, ProfileId::name).map(drop)
 }
 
 /// Returns the rules that `ids` name, or an error that lists all ids.

@@ -24,7 +24,7 @@ use crate::{
     naive::{Bug, systems},
     oracle::Rule,
     outcome::{RunOptions, Verdict},
-    schedule::axes::AxisChoice,
+    schedule::axes::AxisFilter,
     system::System,
 };
 
@@ -155,8 +155,9 @@ fn recipe(systems: &[System], profile: &str) -> Result<Recipe, CliError> {
     let recipe = Recipe {
         system: resolve::system(systems, None)?,
         profile: profile.to_owned(),
-        axes: AxisChoice::default(),
+        axes: AxisFilter::default(),
         settings: Vec::new(),
+        script: None,
     };
     recipe.plan(0).map_err(|error| resolve::refused(&error))?;
     Ok(recipe)

@@ -81,8 +81,7 @@ fn parse_with_origin(
         let advice = if !matches!(error.problem, Problem::Foreign { .. }) {
             ""
         } else if text.trim_start().starts_with('{') {
-            "; a hand-written schedule needs one of the fields `plan`, `faults`, `ops` and \
-             `plan_extension`"
+            "; a hand-written schedule needs one of the fields `plan`, `faults` and `ops`"
         } else if text.lines().any(|line| line.trim_start().starts_with("cluster ")) {
             "; this is a scenario script, whose trace `run SCRIPT --out DIR` writes"
         } else {

@@ -35,7 +35,7 @@ const NS_PER_MS: Ns = 1_000_000;
 /// Fails if the run is more than a stored script and did not use the system `core`, because the
 /// export uses commands such as `campaign` that other systems lack.
 pub(super) fn script(run: &Run<'_>) -> Result<String, Refused> {
-    let stored = run.schedule.stored_script();
+    let stored = run.schedule.script.clone();
     let original = stored.as_ref().map(|script| script.lines.join("\n") + "\n");
     let lines = &run.outcome.trace;
     let is_end = |line: &Line| line.ev == EVENT && line.rest.get("step") == Some(&END.into());

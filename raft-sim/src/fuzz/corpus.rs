@@ -332,7 +332,7 @@ mod tests {
         fuzz::{Campaign, recipe::Recipe},
         naive::Bug,
         outcome::RunOptions,
-        schedule::{Schedule, axes::AxisChoice, swarm},
+        schedule::{Schedule, axes::AxisFilter, swarm},
     };
 
     fn schedule(seed: u64) -> Schedule {
@@ -370,8 +370,9 @@ mod tests {
             recipe: Recipe {
                 system: Bug::None.as_system(),
                 profile: "calm".to_owned(),
-                axes: AxisChoice::default(),
+                axes: AxisFilter::default(),
                 settings: Vec::new(),
+                script: None,
             },
             first: 0,
             count: Some(0),

@@ -8,7 +8,7 @@ use core::fmt;
 
 use crate::{
     fuzz::summary::Summary,
-    oracle::coverage::{GATE_RUNS, Gap, Missing, Point},
+    oracle::coverage::{GATE_RUNS, Gap, Point},
 };
 
 /// The number of runs below which coverage is not checked. A fuzz campaign with no runs at all is
@@ -32,7 +32,9 @@ pub enum Vacuous {
         runs: u64,
     },
     /// A coverage point was reachable but hit in too few runs.
-    Missed(Missing),
+    Missed(Gap),
+    /// No rule was checked in any run.
+    NothingChecked,
 }
 
 impl fmt::Display for Vacuous {
@@ -45,7 +47,10 @@ impl fmt::Display for Vacuous {
                 "{excused} of {runs} runs were excused from a liveness check, but at most \
                  {EXCUSED_PERCENT_MAX}% may be"
             ),
-            Self::Missed(missing) => Gap::from(*missing).fmt(f),
+            Self::Missed(gap) => gap.fmt(f),
+            Self::NothingChecked => {
+                f.write_str("no rule was checked; disable fewer with --without-oracle")
+            }
         }
     }
 }
@@ -57,23 +62,27 @@ pub fn judge(summary: &Summary) -> Vec<Vacuous> {
     if summary.runs == 0 {
         return vec![Vacuous::NothingRan];
     }
-    if summary.runs < RUNS_MIN {
-        return Vec::new();
-    }
 
     let mut reasons = Vec::new();
-    if summary.commits == 0 {
-        reasons.push(Vacuous::NothingCommitted);
+    if summary.runs >= RUNS_MIN {
+        if summary.commits == 0 {
+            reasons.push(Vacuous::NothingCommitted);
+        }
+        if summary.excused * 100 > summary.runs * EXCUSED_PERCENT_MAX {
+            reasons.push(Vacuous::Excused { excused: summary.excused, runs: summary.runs });
+        }
+        reasons.extend(gaps(summary).into_iter().map(Vacuous::Missed));
     }
-    if summary.excused * 100 > summary.runs * EXCUSED_PERCENT_MAX {
-        reasons.push(Vacuous::Excused { excused: summary.excused, runs: summary.runs });
+
+    // A run that panics loses its counts.
+    let has_counts = summary.runs > summary.failed + summary.internal;
+    if has_counts && summary.checks.iter().all(|checks| *checks == 0) {
+        reasons.push(Vacuous::NothingChecked);
     }
-    reasons.extend(gaps(summary).into_iter().filter_map(Gap::missing).map(Vacuous::Missed));
     reasons
 }
 
-/// Returns the coverage points that make the campaign vacuous. [`judge`] lists only those that are
-/// also marks, because [`Vacuous`] cannot name any other.
+/// Returns the coverage points that make the campaign vacuous.
 #[must_use]
 pub fn gaps(summary: &Summary) -> Vec<Gap> {
     // One run in a thousand cannot be required of fewer than a thousand runs.
@@ -92,19 +101,6 @@ const fn armed_min(point: Point) -> u64 {
     }
 }
 
-/// Describes the reasons why the campaign is vacuous that [`judge`] cannot return.
-pub(super) fn other_shortfalls(summary: &Summary) -> Vec<String> {
-    let gaps = gaps(summary).into_iter().filter(|gap| gap.point.mark().is_none());
-    let mut reasons: Vec<String> = gaps.map(|gap| gap.to_string()).collect();
-
-    // A run that panics loses its counts.
-    let has_counts = summary.runs > summary.failed + summary.internal;
-    if has_counts && summary.checks.iter().all(|checks| *checks == 0) {
-        reasons.push("no rule was checked; disable fewer with --without-oracle".to_owned());
-    }
-    reasons
-}
-
 #[cfg(test)]
 mod tests {
     use super::{Vacuous, gaps, judge};
@@ -115,7 +111,7 @@ mod tests {
 
     fn campaign(runs: u64) -> Summary {
         let marks = Tally { runs, armed: vec![runs; POINTS], hit: vec![runs; POINTS] };
-        Summary { runs, commits: runs, marks, ..Summary::new() }
+        Summary { runs, commits: runs, checks: vec![runs], marks, ..Summary::new() }
     }
 
     #[test]
@@ -142,6 +138,10 @@ mod tests {
         assert_eq!(judge(&low), []);
 
         low.marks.hit[0] = 0;
+        low.marks.runs = 999;
+        assert_eq!(judge(&low), [], "too few runs were counted");
+
+        low.marks.runs = 2_000;
         low.marks.armed[0] = 199;
         assert_eq!(judge(&low), [], "too few runs could reach the point");
     }

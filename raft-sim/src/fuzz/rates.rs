@@ -6,7 +6,7 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use super::fingerprint::Fingerprint;
-use crate::schedule::plan::{Axis, AxisId, Plan};
+use crate::schedule::plan::{AxisId, Plan};
 
 /// The maximum number of correlations reported per finding.
 const SHOWN_MAX: usize = 3;
@@ -22,11 +22,8 @@ const RUNS_MIN: u64 = 8;
 /// voters, and its settings that have an extreme value.
 #[must_use]
 pub fn traits(plan: &Plan) -> Vec<String> {
-    let mut traits: Vec<String> = AxisId::ALL
-        .iter()
-        .filter(|&&axis| plan.is_on(axis))
-        .map(|axis| axis.name().into())
-        .collect();
+    let mut traits: Vec<String> =
+        AxisId::ALL.iter().filter(|&&axis| plan.has(axis)).map(|axis| axis.name().into()).collect();
     traits.push(format!("{VOTERS}{}", plan.voters));
 
     let extreme = EXTREME_SETTINGS.iter().filter(|setting| (setting.holds)(plan));
@@ -101,40 +98,44 @@ fn trait_phrase(name: &str, is_present: bool) -> String {
     if let Some(voters) = name.strip_prefix(VOTERS) {
         return format!("{with} {voters} voter{}", if voters == "1" { "" } else { "s" });
     }
-    let axis = Axis::ALL.iter().find(|axis| axis.name() == name);
+    let axis = AxisId::ALL.iter().find(|axis| axis.name() == name);
     format!("{with} {}", axis.map_or(name, |&axis| axis_name(axis)))
 }
 
-const fn axis_name(axis: Axis) -> &'static str {
+const fn axis_name(axis: AxisId) -> &'static str {
     match axis {
-        Axis::Loss => "lost messages",
-        Axis::Duplicate => "duplicated messages",
-        Axis::Delay => "delayed messages",
-        Axis::Hold => "long-delayed messages",
-        Axis::Clog => "stalled links",
-        Axis::Partition => "partitions",
-        Axis::Crash => "crashes",
-        Axis::PowerLoss => "power losses",
-        Axis::ClusterPowerLoss => "power losses of the whole cluster",
-        Axis::Pause => "process pauses",
-        Axis::Drift => "clock drift",
-        Axis::DiskLatency => "stalling disks",
-        Axis::DiskReorder => "reordered disk writes",
-        Axis::SlowNode => "a slow node",
-        Axis::Snapshots => "snapshots",
-        Axis::Membership => "membership changes",
-        Axis::Leadership => "leadership changes",
-        Axis::MixedVersions => "mixed versions",
-        Axis::Poison => "commands that fail in every state machine",
-        Axis::Replace => "lost disks",
-        Axis::Recovery => "a lost majority",
-        Axis::Admission => "tight admission limits",
-        Axis::SnapshotPolicy => "snapshots on request",
-        Axis::StorePressure => "full or failing storage",
-        Axis::Unreachable => "reports of unreachable peers",
-        Axis::Disable => "disabled nodes",
-        Axis::ConditionalChanges => "conditional membership changes",
-        Axis::Founding => "a cluster that bootstraps during the run",
+        AxisId::Loss => "lost messages",
+        AxisId::Duplicate => "duplicated messages",
+        AxisId::Delay => "delayed messages",
+        AxisId::Hold => "long-delayed messages",
+        AxisId::Clog => "stalled links",
+        AxisId::Partition => "partitions",
+        AxisId::Crash => "crashes",
+        AxisId::PowerLoss => "power losses",
+        AxisId::ClusterPowerLoss => "power losses of the whole cluster",
+        AxisId::Pause => "process pauses",
+        AxisId::Drift => "clock drift",
+        AxisId::DiskLatency => "stalling disks",
+        AxisId::DiskReorder => "reordered disk writes",
+        AxisId::SlowNode => "a slow node",
+        AxisId::Snapshots => "snapshots",
+        AxisId::Membership => "membership changes",
+        AxisId::Leadership => "leadership changes",
+        AxisId::MixedVersions => "mixed versions",
+        AxisId::Poison => "commands that fail in every state machine",
+        AxisId::Replace => "lost disks",
+        AxisId::Recovery => "a lost majority",
+        AxisId::Admission => "tight admission limits",
+        AxisId::SnapshotPolicy => "snapshots on request",
+        AxisId::StorePressure => "full or failing storage",
+        AxisId::Unreachable => "reports of unreachable peers",
+        AxisId::Disable => "disabled nodes",
+        AxisId::ConditionalChanges => "conditional membership changes",
+        AxisId::Founding => "a cluster that bootstraps during the run",
+        AxisId::Connections => "connection faults",
+        AxisId::ClientFaults => "client faults",
+        AxisId::Operations => "operations on servers",
+        AxisId::Corruption => "corrupt files",
     }
 }
 

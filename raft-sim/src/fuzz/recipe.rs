@@ -13,8 +13,8 @@ use super::{finding::quoted, setting};
 use crate::{
     schedule::{
         Schedule,
-        axes::{AxisChoice, AxisFilter},
-        plan::{Axis, AxisId, ExtendedPlan, Plan},
+        axes::AxisFilter,
+        plan::{AxisId, Plan},
         script::Script,
         swarm::{self, ProfileId},
     },
@@ -39,15 +39,16 @@ pub struct Setting {
 /// use raft_sim::{
 ///     fuzz::recipe::{Recipe, Setting},
 ///     process::core::Core,
-///     schedule::axes::AxisChoice,
+///     schedule::axes::AxisFilter,
 ///     system::System,
 /// };
 ///
 /// let recipe = Recipe {
 ///     system: System::of::<Core>(),
 ///     profile: "smoke".to_owned(),
-///     axes: AxisChoice::default(),
+///     axes: AxisFilter::default(),
 ///     settings: vec![Setting { path: "voters".to_owned(), value: "5".to_owned() }],
+///     script: None,
 /// };
 /// assert_eq!(recipe.plan(7)?.voters, 5);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -59,9 +60,11 @@ pub struct Recipe {
     /// The name of the profile from which plans are generated.
     pub profile: String,
     /// The kinds of fault that are forced on or off, regardless of the seed.
-    pub axes: AxisChoice,
+    pub axes: AxisFilter,
     /// The overrides of individual plan fields, which are applied last.
     pub settings: Vec<Setting>,
+    /// The text of the scenario script with which every run begins, if any.
+    pub script: Option<String>,
 }
 
 /// The error returned when a recipe's profile or overrides are invalid.
@@ -138,13 +141,13 @@ impl Recipe {
     /// Returns whether the recipe has no overrides, so that a seed token alone identifies a run.
     #[must_use]
     pub fn is_plain(&self) -> bool {
-        self.axes == AxisChoice::default() && self.settings.is_empty()
+        self.axes == AxisFilter::default() && self.settings.is_empty() && self.script.is_none()
     }
 
     /// Returns the command-line flags that select this recipe.
     #[must_use]
     pub fn flags(&self) -> String {
-        let axes = |list: &[Axis]| list.iter().map(|a| a.name()).collect::<Vec<_>>().join(",");
+        let axes = |list: &[AxisId]| list.iter().map(|a| a.name()).collect::<Vec<_>>().join(",");
         let (flag, system) = self.system.flag();
         let given = [
             (flag, system.to_owned()),
@@ -158,20 +161,7 @@ impl Recipe {
 
     /// Returns the settings as they are written after `--set`.
     pub(crate) fn typed_settings(&self) -> Vec<String> {
-        let typed = self.settings.iter().filter(|setting| setting.path != SCRIPT_TEXT);
-        typed.map(|setting| format!("{}={}", setting.path, setting.value)).collect()
-    }
-
-    /// Makes every run begin with the script `text`. Like [`Recipe::set_axes`], this uses a setting
-    /// because the struct cannot gain a field.
-    pub(crate) fn set_script(&mut self, text: String) {
-        self.settings.push(Setting { path: SCRIPT_TEXT.to_owned(), value: text });
-    }
-
-    /// Returns the text of the script with which every run begins, if any.
-    pub(crate) fn script(&self) -> Option<&str> {
-        let setting = self.settings.iter().rfind(|setting| setting.path == SCRIPT_TEXT)?;
-        Some(&setting.value)
+        self.settings.iter().map(|setting| format!("{}={}", setting.path, setting.value)).collect()
     }
 
     /// Generates the plan for `seed` and applies the overrides.
@@ -179,26 +169,18 @@ impl Recipe {
     /// # Errors
     /// Fails if the profile is unknown or an override is invalid.
     pub fn plan(&self, seed: u64) -> Result<Plan, RecipeError> {
-        self.extended_plan(seed).map(|plan| plan.base)
-    }
-
-    /// Returns all settings of the run of `seed`, including those that [`Plan`] has no field for.
-    ///
-    /// # Errors
-    /// As [`Recipe::plan`].
-    pub fn extended_plan(&self, seed: u64) -> Result<ExtendedPlan, RecipeError> {
         let profile = self.profile.parse::<ProfileId>();
         let profile = profile.map_err(|why| RecipeError::Profile(why.to_string()))?;
-        let (filter, settings) = self.filter_and_settings()?;
+        let (filter, settings) = self.filter_and_settings();
 
-        let mut plan = swarm::extended_plan(profile, seed, &filter);
+        let mut plan = profile.plan(seed, &filter);
         if !settings.is_empty() {
-            if let Some(wider) = filter_for_settings(&plan.base, &filter, &settings)? {
-                plan = swarm::extended_plan(profile, seed, &wider);
+            if let Some(wider) = filter_for_settings(&plan, &filter, &settings)? {
+                plan = profile.plan(seed, &wider);
             }
             plan = setting::set_all(&plan, &settings)?;
         }
-        if let Some(text) = self.script() {
+        if let Some(text) = &self.script {
             fit_to_script(&mut plan, text, &filter, &settings)?;
         }
         Ok(plan)
@@ -209,68 +191,37 @@ impl Recipe {
     /// # Errors
     /// Fails in the same cases as [`Recipe::plan`].
     pub fn schedule(&self, seed: u64) -> Result<Schedule, RecipeError> {
-        let plan = self.extended_plan(seed)?;
-        let mut schedule = swarm::extended_schedule(plan, seed, self.system.name);
+        let plan = self.plan(seed)?;
+        let mut schedule = swarm::schedule(plan, seed, self.system.name);
         if !self.is_plain() {
             // Drop the token, because it would identify the run without the overrides.
             schedule.token = None;
         }
-        if let Some(text) = self.script() {
+        if let Some(text) = &self.script {
             script::prepend(&mut schedule, &Script::new(text, true));
         }
         Ok(schedule)
     }
 
-    /// Forces axes on or off, replacing any earlier choice.
-    ///
-    /// [`Recipe::axes`] cannot hold an axis that is newer than [`Axis`]. A filter with such an axis
-    /// is stored as the settings `only` and `without`, for example `only=loss+crash`.
-    pub fn set_axes(&mut self, filter: &AxisFilter) {
-        self.settings.retain(|setting| ![ONLY, WITHOUT].contains(&setting.path.as_str()));
-        if let Some(choice) = filter.as_choice() {
-            self.axes = choice;
-            return;
-        }
-
-        self.axes = AxisChoice::default();
-        for (path, axes) in [(ONLY, &filter.only), (WITHOUT, &filter.without)] {
-            let names: Vec<&str> = axes.iter().map(|axis| axis.name()).collect();
-            self.settings.push(Setting { path: path.to_owned(), value: names.join("+") });
-        }
-    }
-
-    /// Splits the user's choices into the kinds of fault that are forced on or off, and the
-    /// overrides of individual run parameters.
-    pub(crate) fn filter_and_settings(&self) -> Result<(AxisFilter, Vec<Setting>), RecipeError> {
-        let mut filter = AxisFilter::from(&self.axes);
-        let mut fields = Vec::new();
-        for setting in &self.settings {
-            match setting.path.as_str() {
-                ONLY => filter.only.extend(setting::axes_in(setting)?),
-                WITHOUT => filter.without.extend(setting::axes_in(setting)?),
-                SCRIPT | SCRIPT_TEXT => {}
-                _ => fields.push(setting.clone()),
-            }
-        }
+    /// Returns the kinds of fault that are forced on or off, and the overrides of the plan's fields.
+    pub(crate) fn filter_and_settings(&self) -> (AxisFilter, Vec<Setting>) {
+        let mut fields = self.settings.clone();
+        fields.retain(|setting| setting.path != SCRIPT);
 
         // The coverage check would otherwise require faults that cannot occur.
+        let mut filter = self.axes.clone();
         filter.without.extend(setting::disabled_axes(&fields));
-        Ok((filter, fields))
+        (filter, fields)
     }
 }
 
-/// The paths under which [`Recipe::set_axes`] stores a filter in the settings.
-const ONLY: &str = "only";
-const WITHOUT: &str = "without";
 /// The setting that names the script with which every run begins.
 pub(crate) const SCRIPT: &str = "script";
-/// The setting that holds the text of that script, which is read only once.
-const SCRIPT_TEXT: &str = "script=text";
 
 /// Gives `plan` the servers and options of the script `text`. Fails if the user has chosen
 /// something that the script determines.
 fn fit_to_script(
-    plan: &mut ExtendedPlan,
+    plan: &mut Plan,
     text: &str,
     filter: &AxisFilter,
     settings: &[Setting],
@@ -283,7 +234,7 @@ fn fit_to_script(
 
     let is_excluded = |axis: &AxisId| script::EXCLUDED_AXES.contains(axis);
     if let Some(axis) = filter.only.iter().find(|axis| is_excluded(axis)) {
-        return Err(invalid(ONLY, axis.name(), "a kind of fault that can follow a script"));
+        return Err(invalid("only", axis.name(), "a kind of fault that can follow a script"));
     }
 
     for setting @ Setting { path, value } in settings {
@@ -316,16 +267,12 @@ fn filter_for_settings(
             needed.push(axis);
         }
     }
-    if needed.iter().all(|axis| plan.is_on(*axis)) {
+    if needed.iter().all(|axis| plan.has(*axis)) {
         return Ok(None);
     }
 
-    let excluded = |axis: &AxisId| {
-        let mut needed = needed.iter().filter_map(|id| id.as_axis());
-        axis.as_axis().is_some_and(|axis| needed.any(|other| other.excludes(axis)))
-    };
-    let stays =
-        |axis: &AxisId| plan.is_on(*axis) && (filter.only.contains(axis) || !excluded(axis));
+    let excluded = |axis: &AxisId| needed.iter().any(|other| other.excludes(*axis));
+    let stays = |axis: &AxisId| plan.has(*axis) && (filter.only.contains(axis) || !excluded(axis));
     let only = AxisId::ALL.iter().copied().filter(|axis| needed.contains(axis) || stays(axis));
     Ok(Some(AxisFilter { only: only.collect(), without: Vec::new() }))
 }

@@ -7,13 +7,7 @@ use super::{
     setting,
 };
 use crate::{
-    schedule::{
-        Schedule, TimedFault,
-        plan::{ExtendedPlan, PlanExtension},
-        quiet,
-        script::Script,
-        swarm,
-    },
+    schedule::{Schedule, TimedFault, plan::Plan, quiet, script::Script, swarm},
     script,
     system::System,
     trace::hand_written::fault_mistake,
@@ -121,7 +115,7 @@ fn planned(text: &str, scenario: &Scenario, system: &System) -> Result<Schedule,
 
     let seed = scenario.setup.seed.unwrap_or(0);
     let plan = plan_of(scenario, &settings).map_err(|error| error.to_string())?;
-    let mut schedule = swarm::extended_schedule(plan, seed, system.name);
+    let mut schedule = swarm::schedule(plan, seed, system.name);
     schedule.ops = quiet::workload(&schedule.plan, seed);
     if let Some(rates) = drift {
         let rates: Result<_, _> = rates.split([',', '+']).map(str::parse).collect();
@@ -135,29 +129,28 @@ fn planned(text: &str, scenario: &Scenario, system: &System) -> Result<Schedule,
 
 /// Applies `settings` to the defaults of a hand-written schedule. Only a setting of the workload adds
 /// clients.
-fn plan_of(scenario: &Scenario, settings: &[Setting]) -> Result<ExtendedPlan, RecipeError> {
+fn plan_of(scenario: &Scenario, settings: &[Setting]) -> Result<Plan, RecipeError> {
     let defaults = quiet::plan(scenario.setup.options.election_min_ns);
-    let extension = PlanExtension { reads_at_leader: true, ..PlanExtension::default() };
-    let mut plan = ExtendedPlan { base: defaults.clone(), extension };
+    let mut plan = Plan { reads_at_leader: true, ..defaults.clone() };
     script::fit(&mut plan, &scenario.setup);
-    plan.base.net = defaults.net;
-    plan.base.disk = defaults.disk;
-    plan.base.chaos_ns = running_time(scenario).max(1);
-    plan.base.events_max = EVENTS_MAX;
+    plan.net = defaults.net;
+    plan.disk = defaults.disk;
+    plan.chaos_ns = running_time(scenario).max(1);
+    plan.events_max = EVENTS_MAX;
 
     let mut plan = setting::set_all(&plan, settings)?;
-    setting::enable_axes(&mut plan.base, settings);
+    setting::enable_axes(&mut plan, settings);
 
     let sets = |start: &str| settings.iter().any(|setting| setting.path.starts_with(start));
     if sets("work.") && !sets("work.ops") {
-        plan.base.work.ops = quiet::lasting_ops(&plan.base);
+        plan.work.ops = quiet::lasting_ops(&plan);
     }
     Ok(plan)
 }
 
 /// Checks each fault of `scenario` as if it were listed in `schedule`.
 fn check_faults(scenario: &Scenario, schedule: &Schedule) -> Result<(), String> {
-    let mut listing = Schedule { ops: Vec::new(), unknown: Default::default(), ..schedule.clone() };
+    let mut listing = Schedule { ops: Vec::new(), script: None, ..schedule.clone() };
     for command in &scenario.commands {
         if let Some(fault) = command.extension.as_ref().and_then(script::fault_of) {
             if let Some(mistake) = fault_mistake(&fault, scenario.setup.nodes) {

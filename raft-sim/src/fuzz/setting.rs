@@ -12,7 +12,7 @@ use super::recipe::{RecipeError, Setting, nanoseconds};
 use crate::{
     schedule::{
         check::Limit,
-        plan::{AxisId, ExtendedPlan, Plan},
+        plan::{AxisId, Plan},
     },
     trace::document::typed,
 };
@@ -43,8 +43,6 @@ const SECTIONS: &[(&str, AxisId)] = &[
     ("policy.", AxisId::SnapshotPolicy),
     ("conditions.", AxisId::ConditionalChanges),
     ("founding.", AxisId::Founding),
-    #[cfg(test)]
-    ("example", AxisId::Example),
 ];
 
 /// Returns the kind of fault that `setting` enables, if any. A field of a section enables none if
@@ -97,7 +95,7 @@ fn axis_disabled_by(setting: &Setting) -> Option<AxisId> {
 /// Enables the kinds of fault without which `settings` would have no effect on `plan`.
 pub(crate) fn enable_axes(plan: &mut Plan, settings: &[Setting]) {
     for axis in settings.iter().filter_map(|setting| axis_of(setting).ok()?) {
-        if !plan.is_on(axis) {
+        if !plan.has(axis) {
             plan.axes.push(axis.name().to_owned());
         }
     }
@@ -112,10 +110,7 @@ fn chance_of_axis(name: &str) -> Result<(AxisId, &'static str), RecipeError> {
 }
 
 /// Returns `plan` with all `settings` applied in order and dependent fields adjusted.
-pub(crate) fn set_all(
-    plan: &ExtendedPlan,
-    settings: &[Setting],
-) -> Result<ExtendedPlan, RecipeError> {
+pub(crate) fn set_all(plan: &Plan, settings: &[Setting]) -> Result<Plan, RecipeError> {
     let generated = plan.with_all_fields();
     let mut tree = generated.clone();
     let mut new = plan.clone();
@@ -132,7 +127,7 @@ pub(crate) fn set_all(
         })?;
     }
 
-    if let Err(error) = new.extension.regions.check() {
+    if let Err(error) = new.regions.check() {
         let blamed = settings.iter().rfind(|setting| setting.path == error.field);
         return Err(RecipeError::Value {
             value: blamed.map(|setting| setting.value.clone()).unwrap_or_default(),
@@ -142,7 +137,7 @@ pub(crate) fn set_all(
     }
 
     let is_set = |field: &str| settings.iter().any(|setting| setting.path == field);
-    adjust_dependent_fields(&mut new.base, &is_set);
+    adjust_dependent_fields(&mut new, &is_set);
     let Some(limit) = new.limits().into_iter().find(|limit| !limit.holds()) else {
         return Ok(new);
     };
@@ -218,7 +213,7 @@ fn field_mut<'a>(
 }
 
 /// Parses the value of `setting` as a list of names of fault kinds.
-pub(super) fn axes_in(setting: &Setting) -> Result<Vec<AxisId>, RecipeError> {
+fn axes_in(setting: &Setting) -> Result<Vec<AxisId>, RecipeError> {
     let axes: Result<Vec<AxisId>, _> = items(&setting.value).map(str::parse).collect();
     axes.map_err(|error| RecipeError::Value {
         path: setting.path.clone(),

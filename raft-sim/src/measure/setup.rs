@@ -12,7 +12,7 @@ use crate::{
         setting,
     },
     random::stream::{Purpose, Stream},
-    schedule::{Fault, Schedule, TimedFault, plan::ExtendedPlan, quiet, swarm},
+    schedule::{Fault, Schedule, TimedFault, plan::Plan, quiet, swarm},
     system::System,
     trace::{document::read_edited_schedule, error::ReadError, spelling::nearest},
     units::Ns,
@@ -69,7 +69,7 @@ pub(super) struct Placement<'a> {
 pub(crate) struct Setup {
     pub(crate) system: System,
     base: Arc<Base>,
-    plan: ExtendedPlan,
+    plan: Plan,
     kill_leader_at: Option<Ns>,
     /// The time at which all voters except node 1 start.
     head_start: Option<Ns>,
@@ -90,10 +90,7 @@ impl Setup {
             return Self::of_script(base, text, systems, system, settings);
         }
 
-        let mut extension = base.schedule.plan_extension().unwrap_or_default();
-        extension.until_heal = true;
-        extension.reads_at_leader = true;
-        let plan = ExtendedPlan { base: base.schedule.plan.clone(), extension };
+        let plan = Plan { until_heal: true, reads_at_leader: true, ..base.schedule.plan.clone() };
 
         let mut fields = Vec::new();
         let mut heartbeat = None;
@@ -120,16 +117,16 @@ impl Setup {
         if let Some(given) = heartbeat {
             let election = fields.iter().rfind(|field| field.path == "knobs.election_ns");
             let election = election.and_then(|field| nanoseconds(&field.value));
-            let election_ns = election.unwrap_or(plan.base.knobs.election_ns);
+            let election_ns = election.unwrap_or(plan.knobs.election_ns);
             fields.push(heartbeat_interval(given, election_ns)?);
         }
 
         let mut plan = setting::set_all(&plan, &fields).map_err(|error| explain(&error, &plan))?;
-        setting::enable_axes(&mut plan.base, &fields);
+        setting::enable_axes(&mut plan, &fields);
         let counts_ops = base.written.pointer("/plan/work/ops").is_some()
             || fields.iter().any(|field| field.path == "work.ops");
         if !counts_ops && !base.lists("ops") {
-            plan.base.work.ops = quiet::lasting_ops(&plan.base);
+            plan.work.ops = quiet::lasting_ops(&plan);
         }
 
         let setup =
@@ -182,11 +179,10 @@ impl Setup {
         let text = scripted::with_settings(text, &arguments).map_err(unfit)?;
         let schedule = ScriptedRun::new(&text, &system).map_err(unfit)?.schedule;
 
-        let extension = schedule.plan_extension().unwrap_or_default();
         Ok(Self {
             system,
             base: Arc::clone(base),
-            plan: ExtendedPlan { base: schedule.plan, extension },
+            plan: schedule.plan,
             kill_leader_at: None,
             head_start: None,
             script: Some(text),
@@ -206,13 +202,13 @@ impl Setup {
     }
 
     pub(super) fn node_placement(&self) -> Placement<'_> {
-        let hosts = self.plan.base.nodes() as usize;
-        Placement { regions: &self.plan.extension.regions.nodes, hosts }
+        let hosts = self.plan.nodes() as usize;
+        Placement { regions: &self.plan.regions.nodes, hosts }
     }
 
     pub(super) fn client_placement(&self) -> Placement<'_> {
-        let hosts = self.plan.base.work.clients as usize;
-        Placement { regions: &self.plan.extension.regions.clients, hosts }
+        let hosts = self.plan.work.clients as usize;
+        Placement { regions: &self.plan.regions.clients, hosts }
     }
 
     /// Returns the schedule of the run with `seed`.
@@ -225,7 +221,7 @@ impl Setup {
 
         let base = &self.base;
         let given = &base.schedule;
-        let mut schedule = swarm::extended_schedule(self.plan.clone(), seed, self.system.name);
+        let mut schedule = swarm::schedule(self.plan.clone(), seed, self.system.name);
         schedule.token = None;
         schedule.drawn = given.drawn;
         schedule.exceptions.clone_from(&given.exceptions);
@@ -354,13 +350,13 @@ fn heartbeat_interval(given: &Setting, election_ns: Ns) -> Result<Setting, CliEr
     }
 }
 
-fn time_in_run(given: &Setting, plan: &ExtendedPlan) -> Result<Ns, CliError> {
-    let at = duration(&given.value).filter(|at| *at < plan.base.chaos_ns);
+fn time_in_run(given: &Setting, plan: &Plan) -> Result<Ns, CliError> {
+    let at = duration(&given.value).filter(|at| *at < plan.chaos_ns);
     at.ok_or_else(|| bad_value(given, "a time within --duration, such as 3s"))
 }
 
 /// Converts the error for a field of `plan`, and suggests a name if the field is unknown.
-fn explain(error: &RecipeError, plan: &ExtendedPlan) -> CliError {
+fn explain(error: &RecipeError, plan: &Plan) -> CliError {
     match error {
         RecipeError::Value { path, value, .. } | RecipeError::Range { path, value, .. } => {
             bad_value(&Setting { path: path.clone(), value: value.clone() }, &error.expected())

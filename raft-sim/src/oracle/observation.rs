@@ -416,7 +416,7 @@ pub enum Observation<'a> {
     /// The run reached a coverage point that the oracles cannot detect themselves.
     Met {
         /// The coverage point that was reached.
-        mark: coverage::Mark,
+        mark: coverage::Point,
     },
     /// A phase ended, either by reaching its goal or by timing out.
     PhaseEnded {

@@ -34,7 +34,7 @@ impl Strictness {
 
         let knobs = &schedule.plan.knobs;
         let window = knobs.inflight_bytes.saturating_add(knobs.append_bytes);
-        for route in schedule.plan_extension().unwrap_or_default().regions.routes() {
+        for route in schedule.plan.regions.routes() {
             let link_ns = route.latency_ns.saturating_add(route.transmission_ns(window));
             strict.link_ns = strict.link_ns.max(link_ns);
             strict.healed_link_ns =

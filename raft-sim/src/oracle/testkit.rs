@@ -427,7 +427,12 @@ impl Kit {
     /// Creates a three-node cluster in which n1 leads term 1, and all nodes have stored and
     /// committed entries 1 to `count`.
     pub(super) fn settled(count: u64) -> Self {
-        let mut kit = Self::new(3);
+        Self::settled_without(count, &[])
+    }
+
+    /// Creates the cluster of [`Kit::settled`], with the rules in `without` disabled.
+    pub(super) fn settled_without(count: u64, without: &[Rule]) -> Self {
+        let mut kit = Self::with(3, ALL, without);
         kit.elect(1, 1, &[2, 3]).unwrap();
         kit.replicate(1, 1, count).unwrap();
         for node in [2, 3] {

@@ -58,7 +58,7 @@ impl Purpose {
     pub const REPLACE: Self = Self(17);
     /// The loss of a majority and the recovery from it.
     pub const RECOVERY: Self = Self(18);
-    /// Which of the rarely used kinds of fault are enabled, and their rates, for `Axis::Admission`
+    /// Which of the rarely used kinds of fault are enabled, and their rates, for `AxisId::Admission`
     /// and the variants after it.
     pub const AMOUNTS: Self = Self(19);
     /// The priorities and deadlines of client requests, and whether writes carry a sequence number

@@ -40,7 +40,7 @@ impl Subject {
     #[must_use]
     pub fn of(campaign: &Campaign) -> Self {
         let recipe = &campaign.recipe;
-        let names = |axes: &[crate::schedule::plan::Axis]| {
+        let names = |axes: &[crate::schedule::plan::AxisId]| {
             axes.iter().map(|axis| axis.name().to_owned()).collect()
         };
         Self {

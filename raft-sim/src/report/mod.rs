@@ -28,6 +28,3 @@ mod schema;
 pub mod text;
 #[doc(hidden)]
 pub mod view;
-
-#[doc(hidden)]
-pub use crate::{files, fuzz::summary, story};

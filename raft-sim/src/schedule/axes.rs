@@ -10,9 +10,9 @@ use crate::{
     schedule::{
         check::CLOCK_ERROR_MAX_PPM,
         plan::{
-            AdmissionPlan, Axis, AxisId, ConditionPlan, DisablePlan, FoundingPlan, Plan,
-            PoisonPlan, PolicyPlan, PressurePlan, RecoveryPlan, ReplacePlan, SnapshotPlan,
-            UnreachablePlan, VersionPlan,
+            AdmissionPlan, AxisId, ConditionPlan, DisablePlan, FoundingPlan, Plan, PoisonPlan,
+            PolicyPlan, PressurePlan, RecoveryPlan, ReplacePlan, SnapshotPlan, UnreachablePlan,
+            VersionPlan,
         },
     },
     units::Chance,
@@ -21,28 +21,6 @@ use crate::{
 /// The kinds of fault (axes) that a caller forces on or off. The default leaves the choice to the
 /// seed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AxisChoice {
-    /// The only kinds of fault to enable. If this is empty, the seed chooses them.
-    pub only: Vec<Axis>,
-    /// The kinds of fault to disable. This takes precedence over `only`.
-    pub without: Vec<Axis>,
-}
-
-impl AxisChoice {
-    /// Returns whether the kind of fault `axis` is enabled after this choice is applied to `drawn`,
-    /// the kinds that the seed selected.
-    #[must_use]
-    pub fn is_on(&self, axis: Axis, drawn: &[Axis]) -> bool {
-        let wanted =
-            if self.only.is_empty() { drawn.contains(&axis) } else { self.only.contains(&axis) };
-        wanted && !self.without.contains(&axis)
-    }
-}
-
-/// The kinds of fault to force on or off in a run. Unlike [`AxisChoice`], this accepts every
-/// [`AxisId`], including kinds that later releases add.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct AxisFilter {
     /// The only kinds of fault to enable. If this is empty, the seed chooses them.
     pub only: Vec<AxisId>,
@@ -59,27 +37,9 @@ impl AxisFilter {
         let is_on = |axis: &AxisId| wanted.contains(axis) && !self.without.contains(axis);
         AxisId::ALL.iter().copied().filter(is_on).collect()
     }
-
-    /// Converts this filter to an [`AxisChoice`]. Returns `None` if it names a kind of fault for
-    /// which [`Axis`] has no variant.
-    #[must_use]
-    pub fn as_choice(&self) -> Option<AxisChoice> {
-        let to_axes = |ids: &[AxisId]| ids.iter().map(|id| id.as_axis()).collect::<Option<_>>();
-        Some(AxisChoice { only: to_axes(&self.only)?, without: to_axes(&self.without)? })
-    }
 }
 
-impl From<&AxisChoice> for AxisFilter {
-    fn from(choice: &AxisChoice) -> Self {
-        Self { only: ids_of(&choice.only), without: ids_of(&choice.without) }
-    }
-}
-
-pub(super) fn ids_of(axes: &[Axis]) -> Vec<AxisId> {
-    axes.iter().copied().map(AxisId::from).collect()
-}
-
-impl Axis {
+impl AxisId {
     /// Returns whether generated plans drop `other` if they have this axis. Harsh profiles ignore
     /// the exclusions of `replace`.
     ///
@@ -99,8 +59,7 @@ impl Axis {
     }
 }
 
-/// The error returned when a string does not name a kind of fault that the parsed enum has. It contains
-/// the rejected name.
+/// The error returned when a string does not name a kind of fault. It contains the rejected name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnknownAxis(pub String);
 
@@ -112,14 +71,6 @@ impl fmt::Display for UnknownAxis {
 }
 
 impl core::error::Error for UnknownAxis {}
-
-impl core::str::FromStr for Axis {
-    type Err = UnknownAxis;
-
-    fn from_str(name: &str) -> Result<Self, UnknownAxis> {
-        name.parse::<AxisId>()?.as_axis().ok_or_else(|| UnknownAxis(name.to_owned()))
-    }
-}
 
 impl core::str::FromStr for AxisId {
     type Err = UnknownAxis;
@@ -138,13 +89,9 @@ impl Plan {
     ///
     /// An axis in `on` whose fields are already fault-free injects nothing, but is still listed as
     /// enabled.
-    pub fn keep_only(&mut self, on: &[Axis]) {
-        self.keep_only_ids(&ids_of(on));
-    }
-
-    pub(super) fn keep_only_ids(&mut self, on: &[AxisId]) {
-        for &axis in Axis::ALL {
-            if !on.contains(&axis.into()) {
+    pub fn keep_only(&mut self, on: &[AxisId]) {
+        for &axis in AxisId::ALL {
+            if !on.contains(&axis) {
                 self.switch_off(axis);
             }
         }
@@ -194,77 +141,76 @@ impl Plan {
     }
 
     /// Disables the kinds of fault in `axes` and leaves the others unchanged.
-    pub fn without(&mut self, axes: &[Axis]) {
-        let off = ids_of(axes);
-        let stays_on = |axis: &AxisId| self.is_on(*axis) && !off.contains(axis);
+    pub fn without(&mut self, axes: &[AxisId]) {
+        let stays_on = |axis: &AxisId| self.has(*axis) && !axes.contains(axis);
         let on: Vec<AxisId> = AxisId::ALL.iter().copied().filter(stays_on).collect();
-        self.keep_only_ids(&on);
+        self.keep_only(&on);
     }
 
-    fn switch_off(&mut self, axis: Axis) {
+    fn switch_off(&mut self, axis: AxisId) {
         let election_ns = self.knobs.election_ns;
         match axis {
-            Axis::Snapshots => self.snapshots = SnapshotPlan::default(),
-            Axis::Membership => {
+            AxisId::Snapshots => self.snapshots = SnapshotPlan::default(),
+            AxisId::Membership => {
                 self.operate.change_gap_ns = 0;
                 self.operate.spares = 0;
                 self.operate.witnesses = false;
             }
-            Axis::Leadership => {
+            AxisId::Leadership => {
                 self.operate.lead_gap_ns = 0;
                 self.knobs.lease = false;
             }
-            Axis::MixedVersions => self.versions = VersionPlan::default(),
-            Axis::Poison => self.poison = PoisonPlan::default(),
-            Axis::Replace => self.replace = ReplacePlan::default(),
-            Axis::Recovery => self.recovery = RecoveryPlan::default(),
-            Axis::Admission => self.admission = AdmissionPlan::default(),
-            Axis::StorePressure => self.pressure = PressurePlan::default(),
-            Axis::Unreachable => self.unreachable = UnreachablePlan::default(),
-            Axis::Disable => self.disable = DisablePlan::default(),
-            Axis::SnapshotPolicy => self.policy = PolicyPlan::default(),
-            Axis::ConditionalChanges => self.conditions = ConditionPlan::default(),
-            Axis::Founding => self.founding = FoundingPlan::default(),
-            Axis::Loss => {
+            AxisId::MixedVersions => self.versions = VersionPlan::default(),
+            AxisId::Poison => self.poison = PoisonPlan::default(),
+            AxisId::Replace => self.replace = ReplacePlan::default(),
+            AxisId::Recovery => self.recovery = RecoveryPlan::default(),
+            AxisId::Admission => self.admission = AdmissionPlan::default(),
+            AxisId::StorePressure => self.pressure = PressurePlan::default(),
+            AxisId::Unreachable => self.unreachable = UnreachablePlan::default(),
+            AxisId::Disable => self.disable = DisablePlan::default(),
+            AxisId::SnapshotPolicy => self.policy = PolicyPlan::default(),
+            AxisId::ConditionalChanges => self.conditions = ConditionPlan::default(),
+            AxisId::Founding => self.founding = FoundingPlan::default(),
+            AxisId::Loss => {
                 self.net.loss = Chance(0);
                 self.net.loss_burst = 0;
             }
-            Axis::Duplicate => {
+            AxisId::Duplicate => {
                 self.net.duplicate = Chance(0);
                 self.net.duplicate_max = 0;
                 self.net.duplicate_late_ns = 0;
             }
-            Axis::Delay => {
+            AxisId::Delay => {
                 self.net.delay_min_ns = election_ns / 1000;
                 self.net.delay_mean_ns = election_ns / 200;
                 self.net.tail = Chance(0);
                 self.net.tail_min_ns = 0;
                 self.net.tail_max_ns = 0;
             }
-            Axis::Hold => {
+            AxisId::Hold => {
                 self.net.hold = Chance(0);
                 self.net.hold_max_ns = 0;
             }
-            Axis::Clog => {
+            AxisId::Clog => {
                 self.timed.clog_gap_ns = 0;
                 self.timed.clog_mean_ns = 0;
                 self.timed.clog_capacity = 0;
             }
-            Axis::Partition => {
+            AxisId::Partition => {
                 self.timed.partition_gap_ns = 0;
                 self.timed.partition_min_ns = 0;
                 self.timed.partition_mean_ns = 0;
                 self.timed.partition_drops = false;
             }
-            Axis::Crash => self.timed.kill = false,
-            Axis::PowerLoss => self.timed.power_loss = false,
-            Axis::ClusterPowerLoss => self.timed.cluster_power_gap_ns = 0,
-            Axis::Pause => {
+            AxisId::Crash => self.timed.kill = false,
+            AxisId::PowerLoss => self.timed.power_loss = false,
+            AxisId::ClusterPowerLoss => self.timed.cluster_power_gap_ns = 0,
+            AxisId::Pause => {
                 self.timed.pause_gap_ns = 0;
                 self.timed.pause_max_ns = 0;
             }
-            Axis::Drift => self.timed.drift_ppb = 0,
-            Axis::DiskLatency => {
+            AxisId::Drift => self.timed.drift_ppb = 0,
+            AxisId::DiskLatency => {
                 self.disk.latency_min_ns = election_ns / 10_000;
                 self.disk.latency_mean_ns = election_ns / 1000;
                 self.disk.stall = Chance(0);
@@ -272,11 +218,16 @@ impl Plan {
                 self.disk.stall_max_ns = 0;
                 self.disk.apply_mean_ns = election_ns / 100_000;
             }
-            Axis::DiskReorder => self.disk.reorder = false,
-            Axis::SlowNode => {
+            AxisId::DiskReorder => self.disk.reorder = false,
+            AxisId::SlowNode => {
                 self.disk.slow_node = 0;
                 self.disk.slow_factor = 0;
             }
+            // These have no settings.
+            AxisId::Connections
+            | AxisId::ClientFaults
+            | AxisId::Operations
+            | AxisId::Corruption => {}
         }
     }
 }
@@ -288,15 +239,14 @@ mod tests {
 
     #[test]
     fn axes_parse_from_their_names() {
-        for axis in Axis::ALL {
+        for axis in AxisId::ALL {
             assert_eq!(axis.name().parse(), Ok(*axis));
-            assert_eq!(AxisId::from(*axis).as_axis(), Some(*axis));
         }
     }
 
     #[test]
     fn an_unknown_name_is_rejected_with_the_known_ones() {
-        let error = "losss".parse::<Axis>().unwrap_err().to_string();
+        let error = "losss".parse::<AxisId>().unwrap_err().to_string();
         assert!(
             error.starts_with("unknown axis \"losss\"; use one of: loss, duplicate"),
             "{error}"
@@ -306,8 +256,10 @@ mod tests {
     #[test]
     fn without_takes_precedence_over_only() {
         for seed in 0..200 {
-            let only =
-                AxisChoice { only: vec![Axis::Loss, Axis::Crash], without: vec![Axis::Crash] };
+            let only = AxisFilter {
+                only: vec![AxisId::Loss, AxisId::Crash],
+                without: vec![AxisId::Crash],
+            };
             let alone = plan_with("default", seed, &only).unwrap();
             assert_eq!(alone.axes, ["loss"]);
             assert!(alone.net.loss.0 > 0);
@@ -318,10 +270,10 @@ mod tests {
     #[test]
     fn generating_without_an_axis_equals_switching_it_off_afterwards() {
         for seed in 0..200 {
-            let without = AxisChoice { only: vec![], without: vec![Axis::Partition] };
+            let without = AxisFilter { only: vec![], without: vec![AxisId::Partition] };
             let reduced = plan_with("default", seed, &without).unwrap();
             let mut full = plan("default", seed).unwrap();
-            full.without(&[Axis::Partition]);
+            full.without(&[AxisId::Partition]);
             assert_eq!(reduced, full, "seed {seed}");
         }
     }
@@ -331,7 +283,7 @@ mod tests {
         for seed in 0..200 {
             let full = plan("default", seed).unwrap();
             let mut reduced = full.clone();
-            reduced.without(&[Axis::Loss]);
+            reduced.without(&[AxisId::Loss]);
 
             assert_eq!(reduced.net.delay_mean_ns, full.net.delay_mean_ns);
             assert_eq!(reduced.timed, full.timed);

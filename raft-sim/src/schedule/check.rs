@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use raft_core::Options;
 
 use crate::{
-    schedule::{Exception, Fault, Schedule, extension::SCHEDULE_KEY, plan::Plan},
+    schedule::{Exception, Fault, Schedule, plan::Plan},
     units::Ns,
 };
 
@@ -115,7 +115,7 @@ impl Plan {
         for node in &self.versions.old {
             in_range(*node, 1, 2 * u64::from(VOTERS_MAX), "versions.old")?;
         }
-        Ok(())
+        self.regions.check()
     }
 
     /// Returns every numeric field that has a fixed permitted range.
@@ -216,16 +216,6 @@ impl Schedule {
         self.plan
             .check()
             .map_err(|error| Impossible { field: format!("plan.{}", error.field), ..error })?;
-        let extension = self.plan_extension()?;
-        let in_extension = |error: Impossible| Impossible {
-            field: format!("{SCHEDULE_KEY}.{}", error.field),
-            ..error
-        };
-        extension.regions.check().map_err(in_extension)?;
-        for Limit { field, value, low, high } in extension.limits() {
-            in_range(value, low, high, format_args!("{SCHEDULE_KEY}.{field}"))?;
-        }
-
         self.script()?;
         time(self.heal_at_ns, "heal_at_ns")?;
         let nodes = u64::from(self.plan.nodes());
@@ -427,7 +417,7 @@ fn check_fault(fault: &Fault, at: usize, node_count: u64) -> CheckResult {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::schedule::{DiskOpId, TimedFault, axes::AxisChoice, plan::Axis, swarm};
+    use crate::schedule::{DiskOpId, TimedFault, axes::AxisFilter, plan::AxisId, swarm};
 
     fn schedule() -> Schedule {
         let plan = swarm::plan("smoke", 2).unwrap();
@@ -447,7 +437,7 @@ mod tests {
     #[test]
     fn the_most_extreme_plan_still_makes_a_schedule() {
         for seed in 0..40 {
-            let choice = AxisChoice { only: Axis::ALL.to_vec(), without: Vec::new() };
+            let choice = AxisFilter { only: AxisId::OF_NODES.to_vec(), without: Vec::new() };
             let mut plan = swarm::plan_with("smoke", seed, &choice).unwrap();
             // Each bit of the seed selects an extreme for one duration, so all combinations occur.
             let pick = |bit: u64| if (seed >> bit) & 1 == 0 { 1 } else { TIME_MAX_NS };

@@ -12,17 +12,17 @@ pub mod axes;
 mod axis;
 pub mod check;
 mod exception;
-mod extension;
 mod fault;
 mod generate;
 mod incident;
 #[doc(hidden)]
 pub mod keep;
 mod kinds;
+pub(crate) mod migrate;
 mod operation;
 pub mod plan;
 pub mod regions;
-pub(crate) mod script;
+pub mod script;
 pub(crate) mod script_fields;
 pub(crate) mod sparse;
 pub mod strike;
@@ -40,7 +40,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     random::prf::RunKey,
-    schedule::{keep::Kept, plan::Plan},
+    schedule::{keep::Kept, plan::Plan, script::Script},
     units::Ns,
     workload::{kv::Call, reads::ReadHow, terms::Terms},
 };
@@ -113,14 +113,20 @@ pub struct Schedule {
     /// set.
     #[serde(default)]
     pub exceptions: Vec<Exception>,
-    /// The other top-level fields: the plan extension, the script, and those that this version does not
-    /// know. They are preserved when the schedule is written.
+    /// The scenario script with which the run begins, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub script: Option<Script>,
+    /// Top-level fields that this version does not know. They are preserved when the schedule is
+    /// written.
     #[serde(flatten)]
     pub unknown: raft_json::Map<String, raft_json::Value>,
     /// Nested fields that this version does not know. They are preserved when the schedule is
     /// written to a file.
     #[serde(skip)]
     pub kept: Kept,
+    /// One message for each part of an older file that was dropped when the file was read.
+    #[serde(skip)]
+    pub dropped: Vec<String>,
 }
 
 impl Schedule {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{is_default, plan::Axis, target};
+use super::{is_default, plan::AxisId, target};
 
 /// A request from an operator, or a report from a driver, to one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -204,7 +204,7 @@ impl Operation {
 
     /// Returns the kind of fault under which this operator request is enabled and counted.
     #[must_use]
-    pub const fn axis(&self) -> Axis {
+    pub const fn axis(&self) -> AxisId {
         match self {
             Self::Transfer { .. }
             | Self::CancelTransfer
@@ -212,14 +212,14 @@ impl Operation {
             | Self::Lease { .. }
             | Self::StepDown
             | Self::ForgetLeader
-            | Self::Eligibility { .. } => Axis::Leadership,
-            Self::TakeSnapshot => Axis::SnapshotPolicy,
-            Self::Conditional { .. } => Axis::ConditionalChanges,
-            Self::SkipEntry => Axis::Poison,
-            Self::Capacity { .. } | Self::FailWrite => Axis::StorePressure,
-            Self::Unreachable { .. } => Axis::Unreachable,
-            Self::Disable { .. } | Self::Shutdown => Axis::Disable,
-            _ => Axis::Membership,
+            | Self::Eligibility { .. } => AxisId::Leadership,
+            Self::TakeSnapshot => AxisId::SnapshotPolicy,
+            Self::Conditional { .. } => AxisId::ConditionalChanges,
+            Self::SkipEntry => AxisId::Poison,
+            Self::Capacity { .. } | Self::FailWrite => AxisId::StorePressure,
+            Self::Unreachable { .. } => AxisId::Unreachable,
+            Self::Disable { .. } | Self::Shutdown => AxisId::Disable,
+            _ => AxisId::Membership,
         }
     }
 }

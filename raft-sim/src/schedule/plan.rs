@@ -1,17 +1,15 @@
 //! Plans, which specify the kinds of faults in a run and their rates.
 //!
 //! A [`Plan`] is generated from the seed before the run starts. It contains the cluster size, the
-//! Raft settings, and the intensity of each kind of fault, or [`Axis`]. All values are integers:
+//! Raft settings, and the intensity of each kind of fault, or [`AxisId`]. All values are integers:
 //! durations are in nanoseconds of simulated time, probabilities in parts per 2^32, and clock drift
 //! in parts per billion.
 
+use raft_json::{Value, json};
 use serde::{Deserialize, Serialize};
 
-use super::is_default;
-pub use super::{
-    axis::{Axis, AxisId},
-    extension::{ExtendedPlan, PlanExtension},
-};
+pub use super::axis::AxisId;
+use super::{is_default, regions::Regions};
 pub use crate::units::Chance;
 use crate::units::Ns;
 
@@ -339,8 +337,6 @@ pub struct WorkPlan {
 }
 
 /// The settings of one run: the cluster size, the Raft settings, the workload and the fault rates.
-///
-/// This struct never gains a field. Newer settings are in [`ExtendedPlan`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     /// The name of the profile from which the plan was generated.
@@ -412,6 +408,16 @@ pub struct Plan {
     /// The parameters for bootstrapping the group during the run.
     #[serde(default, skip_serializing_if = "is_default")]
     pub founding: FoundingPlan,
+    /// The locations of nodes and clients, and the latency and bandwidth between them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub regions: Regions,
+    /// Whether faults continue until the time of healing even if all clients have finished.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub until_heal: bool,
+    /// Whether clients send every read without `ReadHow::anywhere` to the presumed leader.
+    /// Otherwise one such read in four goes to a random node, to expose stale reads.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reads_at_leader: bool,
 }
 
 impl Plan {
@@ -430,19 +436,36 @@ impl Plan {
     /// Returns whether the plan includes random membership changes.
     #[must_use]
     pub fn members_change(&self) -> bool {
-        self.has(Axis::Membership) || self.has(Axis::ConditionalChanges)
+        self.has(AxisId::Membership) || self.has(AxisId::ConditionalChanges)
     }
 
     /// Returns whether this plan enables the kind of fault `axis`.
     #[must_use]
-    pub fn has(&self, axis: Axis) -> bool {
-        self.is_on(axis.into())
+    pub fn has(&self, axis: AxisId) -> bool {
+        self.axes.iter().any(|name| name == axis.name())
     }
 
-    /// Returns whether this plan enables the kind of fault `axis`. Unlike [`Plan::has`], this also
-    /// accepts kinds for which [`Axis`] has no variant.
-    #[must_use]
-    pub fn is_on(&self, axis: AxisId) -> bool {
-        self.axes.iter().any(|name| name == axis.name())
+    /// Serializes this plan with every field, including those that files omit.
+    pub(crate) fn with_all_fields(&self) -> Value {
+        let mut tree = json!(self);
+        tree["knobs"]["lease"] = json!(self.knobs.lease);
+        tree["knobs"]["clock_error_ppm"] = json!(self.knobs.clock_error_ppm);
+        tree["snapshots"] = json!(self.snapshots);
+        tree["operate"] = json!(self.operate);
+        tree["versions"] = json!(self.versions);
+        tree["poison"] = json!(self.poison);
+        tree["replace"] = json!(self.replace);
+        tree["recovery"] = json!(self.recovery);
+        tree["admission"] = json!(self.admission);
+        tree["pressure"] = json!(self.pressure);
+        tree["unreachable"] = json!(self.unreachable);
+        tree["disable"] = json!(self.disable);
+        tree["policy"] = json!(self.policy);
+        tree["conditions"] = json!(self.conditions);
+        tree["founding"] = json!(self.founding);
+        tree["regions"] = json!(self.regions);
+        tree["until_heal"] = json!(self.until_heal);
+        tree["reads_at_leader"] = json!(self.reads_at_leader);
+        tree
     }
 }

@@ -11,9 +11,8 @@ use serde::Deserialize;
 use super::{
     Schedule,
     check::{CLIENTS_MAX, KEYS_MAX, TIME_MAX_NS},
-    extension::SCHEDULE_KEY,
     generate::{quiet, timed},
-    plan::{ExtendedPlan, Plan},
+    plan::Plan,
 };
 use crate::{
     random::stream::{Purpose, Stream},
@@ -27,7 +26,7 @@ const FIRST_VALUE: u64 = 1 << 40;
 
 /// Returns whether `raw` is evidently a schedule, although it may have no `format` field.
 pub(crate) fn is_schedule(raw: &Value) -> bool {
-    ["plan", "faults", "ops", SCHEDULE_KEY].iter().any(|name| raw.get(name).is_some())
+    ["plan", "faults", "ops"].iter().any(|name| raw.get(name).is_some())
 }
 
 /// Adds every missing field to the schedule `raw`.
@@ -38,7 +37,7 @@ pub(crate) fn complete(raw: &mut Value) {
 
     // Clients that finish early would otherwise end the run before its faults start.
     if ["key", "ops", "heal_at_ns"].iter().any(|name| raw.get(name).is_none()) {
-        fill(raw, &json!({ SCHEDULE_KEY: { "until_heal": true } }));
+        fill(raw, &json!({ "plan": { "until_heal": true } }));
     }
 
     let last_fault = largest(&raw["faults"], "/at_ns").unwrap_or(0);
@@ -93,7 +92,7 @@ fn complete_plan(raw: &mut Value, heal_at: Ns) {
     fill(raw, &json!({ "plan": plan }));
 
     // An optional section needs all of its fields once it is present.
-    let all = ExtendedPlan::from(plan).with_all_fields();
+    let all = plan.with_all_fields();
     for (name, section) in raw["plan"].as_object_mut().into_iter().flatten() {
         if name != "knobs" {
             fill(section, &all[name]);

@@ -59,7 +59,7 @@ impl Fault {
             Self::Clog { .. } => AxisId::Clog,
             Self::PowerLoss { .. } => AxisId::PowerLoss,
             Self::Pause { .. } => AxisId::Pause,
-            Self::Operate { what, .. } | Self::Upkeep { what, .. } => what.axis().into(),
+            Self::Operate { what, .. } | Self::Upkeep { what, .. } => what.axis(),
             Self::Relevel { .. } => AxisId::MixedVersions,
             Self::LoseDisk { .. } | Self::WipeRemoved { .. } => AxisId::Replace,
             Self::LoseMajority { .. } => AxisId::Recovery,

@@ -12,7 +12,7 @@ use crate::{
         Fault, Schedule, TimedFault,
         axes::AxisFilter,
         check::ELECTION_MIN_NS,
-        plan::{AxisId, ExtendedPlan, Knobs},
+        plan::{AxisId, Knobs, Plan},
         script::Script,
         script_fields,
         swarm::{self, ProfileId},
@@ -42,7 +42,7 @@ pub(crate) fn parse(text: &str, system: &System) -> Result<Scenario, String> {
 
     let plan = calm_plan(&scenario.setup);
     let cluster = scenario.commands.first();
-    match (plan.base.check(), cluster) {
+    match (plan.check(), cluster) {
         (Err(why), Some(cluster)) => Err(cluster.blame(&why.to_string())),
         _ => Ok(scenario),
     }
@@ -50,33 +50,29 @@ pub(crate) fn parse(text: &str, system: &System) -> Result<Scenario, String> {
 
 /// Returns the schedule that runs only the script `text`, which was parsed into `scenario`.
 pub(crate) fn alone(text: &str, scenario: &Scenario, system: &System) -> Schedule {
-    let mut schedule = swarm::extended_schedule(
-        calm_plan(&scenario.setup),
-        scenario.setup.seed.unwrap_or(0),
-        system.name,
-    );
+    let mut schedule =
+        swarm::schedule(calm_plan(&scenario.setup), scenario.setup.seed.unwrap_or(0), system.name);
     schedule.faults.clear();
     schedule.drawn = false;
     prepend(&mut schedule, &Script::new(text, false));
     schedule
 }
 
-fn calm_plan(setup: &Setup) -> ExtendedPlan {
-    let mut plan = swarm::extended_plan(ProfileId::Calm, 0, &AxisFilter::default());
+fn calm_plan(setup: &Setup) -> Plan {
+    let mut plan = ProfileId::Calm.plan(0, &AxisFilter::default());
     plan.keep_only(&[]);
     fit(&mut plan, setup);
-    plan.base.work.ops = 0;
-    plan.base.events_max = EVENTS_MAX;
+    plan.work.ops = 0;
+    plan.events_max = EVENTS_MAX;
     plan
 }
 
 /// Gives `plan` the servers and options of a script.
-pub(crate) fn fit(plan: &mut ExtendedPlan, setup: &Setup) {
-    let stays = |axis: &AxisId| plan.base.is_on(*axis) && !EXCLUDED_AXES.contains(axis);
+pub(crate) fn fit(plan: &mut Plan, setup: &Setup) {
+    let stays = |axis: &AxisId| plan.has(*axis) && !EXCLUDED_AXES.contains(axis);
     let on: Vec<AxisId> = AxisId::ALL.iter().copied().filter(stays).collect();
     plan.keep_only(&on);
 
-    let plan = &mut plan.base;
     let options = &setup.options;
     let narrow = |value: u64| u32::try_from(value).unwrap_or(u32::MAX);
     plan.voters = narrow(setup.voters);
@@ -110,7 +106,7 @@ pub(crate) fn prepend(schedule: &mut Schedule, script: &Script) {
     // The other faults configure nodes or checks for the whole run, including the script.
     schedule.faults.retain(|timed| timed.fault.is_timed());
     schedule.token = None;
-    schedule.set_script(script);
+    schedule.script = Some(script.clone());
 
     // The script's own faults of that sort apply from its start.
     if let Ok(Some((scenario, _))) = schedule.script() {

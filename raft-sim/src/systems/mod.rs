@@ -18,6 +18,5 @@ pub fn systems() -> Vec<System> {
     #[cfg(feature = "runtime")]
     systems.push(crate::runtime::system());
     systems.extend(naive::systems());
-    systems.extend(naive::extra_systems());
     systems
 }

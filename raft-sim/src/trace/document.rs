@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use crate::{
     digest::Digest,
     files,
-    schedule::{Schedule, check::Impossible, keep::Kept, plan::Plan, sparse},
+    schedule::{Schedule, check::Impossible, keep::Kept, migrate::migrate, plan::Plan, sparse},
     trace::{
         error::{Problem, ReadError, beginning, format_name, offset},
         layout,
@@ -75,7 +75,8 @@ pub(crate) fn read_edited_schedule(
     edit: impl FnOnce(&mut Map<String, Value>),
 ) -> Result<Schedule, ReadError> {
     let text = &*as_utf8(text);
-    let original = parse_json("schedule", text)?;
+    let mut original = parse_json("schedule", text)?;
+    let dropped = migrate(&mut original);
 
     let mut raw = original.clone();
     add_missing_header(&mut raw);
@@ -85,18 +86,15 @@ pub(crate) fn read_edited_schedule(
         edit(fields);
     }
 
-    // Prefer to read the text itself, because only its errors have an exact position.
-    let schedule = match raft_json::from_slice::<Schedule>(text) {
-        Ok(schedule) if raw == original => Ok(schedule),
+    // Read the text itself first, because only its errors have an exact position.
+    match raft_json::from_slice::<Schedule>(text) {
+        Ok(_) if raw == original => {}
         Err(error) if !is_missing_field(&error) => {
             return Err(syntax_error("schedule", text, &error));
         }
-        _ => deserialize_with_defaults(&mut raw),
-    };
-
-    schedule
-        .and_then(|schedule| finish_schedule(schedule, &raw))
-        .map_err(|error| validation_error("schedule", text, error))
+        _ => sparse::complete(&mut raw),
+    }
+    checked_schedule(&raw, dropped).map_err(|error| validation_error("schedule", text, error))
 }
 
 /// Adds the `format` and `version` fields, which a hand-written schedule may omit.
@@ -115,17 +113,13 @@ fn is_missing_field(error: &raft_json::Error) -> bool {
     error.to_string().contains("missing field")
 }
 
-/// Converts `raw` to a schedule, with defaults for its missing fields.
-fn deserialize_with_defaults(raw: &mut Value) -> Result<Schedule, Impossible> {
-    sparse::complete(raw);
-    serde_path_to_error::deserialize(&*raw).map_err(|error| Impossible {
-        field: error.path().to_string(),
-        message: error.into_inner().to_string(),
-    })
-}
+/// Converts and validates the complete schedule `raw`, whose migration has `dropped` some parts.
+fn checked_schedule(raw: &Value, dropped: Vec<String>) -> Result<Schedule, Impossible> {
+    let mut schedule: Schedule = serde_path_to_error::deserialize(raw).map_err(|error| {
+        Impossible { field: error.path().to_string(), message: error.into_inner().to_string() }
+    })?;
 
-/// Validates a `schedule` that was deserialized from `raw`, and attaches the unknown fields of `raw`.
-fn finish_schedule(mut schedule: Schedule, raw: &Value) -> Result<Schedule, Impossible> {
+    schedule.dropped = dropped;
     schedule.unknown.shift_remove("format");
     schedule.check()?;
     schedule.kept = Kept::between(raw, &bare_schedule_value(&schedule));
@@ -175,16 +169,18 @@ pub fn schedule_value(schedule: &Schedule) -> Value {
 
 /// Parses and validates a schedule that is embedded in another JSON document.
 pub(crate) fn schedule_of_value(raw: &Value) -> Result<Schedule, String> {
-    let schedule: Schedule = typed(raw)?;
-    if schedule.version != Schedule::VERSION {
+    if let Some(version) = raw["version"].as_u64()
+        && version != u64::from(Schedule::VERSION)
+    {
         return Err(format!(
-            "the schedule has version {}, but this release reads version {}",
-            schedule.version,
+            "the schedule has version {version}, but this release reads version {}",
             Schedule::VERSION
         ));
     }
 
-    finish_schedule(schedule, raw).map_err(|error| error.to_string())
+    let mut raw = raw.clone();
+    let dropped = migrate(&mut raw);
+    checked_schedule(&raw, dropped).map_err(|error| error.to_string())
 }
 
 /// Converts a schedule to a JSON value without the fields in [`Schedule::kept`].

@@ -15,8 +15,5 @@ pub mod record;
 pub mod spelling;
 pub mod write;
 
-#[doc(hidden)]
-pub use crate::{digest, schedule::keep};
-
 #[cfg(test)]
 mod tests;

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::document::schedule_value;
 use crate::schedule::{
     ClientOp, Exception, Fault, Schedule, TimedFault,
-    plan::{ExtendedPlan, PlanExtension},
+    plan::{Plan, PlanExtension},
 };
 
 /// The fields that carry no meaning on purpose: notes, the header, and the coverage that a corpus
@@ -53,7 +53,7 @@ fn unknown_names(schedule: &Schedule, consequence: &'static str) -> Vec<String> 
     let mut whole = schedule_value(schedule);
     let mut search = Search { consequence, ..Search::default() };
     let extension = schedule.plan_extension().unwrap_or_default();
-    search.learn(&ExtendedPlan { base: schedule.plan.clone(), extension }.with_all_fields());
+    search.learn(&Plan { base: schedule.plan.clone(), extension }.with_all_fields());
     search.names.extend(OPTIONAL.split_whitespace().chain([EXTENSION]).map(str::to_owned));
 
     let mut take = |name: &str| core::mem::replace(&mut whole[name], json!([]));

@@ -8,7 +8,7 @@ use crate::{
     digest::{Digest, hex},
     naive::Bug,
     outcome::{AxisCount, FatesMet, LinHow, Line, RunOptions, RunOutcome, RunStats, Verdict},
-    schedule::{plan::Axis, swarm},
+    schedule::{plan::AxisId, swarm},
     system::System,
     trace::{
         diff::first_divergence,
@@ -239,7 +239,7 @@ fn a_run_becomes_a_trace() {
         ops: 2,
         unknown_ops: 0,
         virtual_ns: 3000,
-        axes: vec![AxisCount { on: true, injected: 5, refused: 0 }; Axis::ALL.len()],
+        axes: vec![AxisCount { on: true, injected: 5, refused: 0 }; AxisId::OF_NODES.len()],
         checks: Vec::new(),
         marks: Vec::new(),
         lin: LinHow::Witness,

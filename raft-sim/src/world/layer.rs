@@ -8,7 +8,7 @@ use raft_core::{LogIndex, NodeId, SnapshotMeta};
 use super::World;
 use crate::{
     layer::{CORRUPT_IMAGE, Rule as LayerRule, Sight, TTL_WRITES},
-    oracle::{Defect, Details, Observation, Rule, broken, coverage::Mark},
+    oracle::{Defect, Details, Observation, Rule, broken, coverage::Point},
     process::Entry,
     schedule::plan::Plan,
     units::Ns,
@@ -26,16 +26,16 @@ const fn rule_of(rule: LayerRule) -> Rule {
     }
 }
 
-pub(super) const fn mark_of(sight: Sight) -> Mark {
+pub(super) const fn mark_of(sight: Sight) -> Point {
     match sight {
-        Sight::SessionOpened => Mark::SessionOpened,
-        Sight::WriteReplayed => Mark::WriteReplayed,
-        Sight::ExpiredInFlight => Mark::SessionExpiredInFlight,
-        Sight::OwnerEnded => Mark::OwnersWatchFired,
-        Sight::LeaderChanged => Mark::LeaderChangedWithWatches,
-        Sight::Skipped => Mark::SkipTold,
-        Sight::SnapshotWithSessions => Mark::SnapshotWithSessions,
-        Sight::LimitsBySnapshot => Mark::LimitsBySnapshot,
+        Sight::SessionOpened => Point::SessionOpened,
+        Sight::WriteReplayed => Point::WriteReplayed,
+        Sight::ExpiredInFlight => Point::SessionExpiredInFlight,
+        Sight::OwnerEnded => Point::OwnersWatchFired,
+        Sight::LeaderChanged => Point::LeaderChangedWithWatches,
+        Sight::Skipped => Point::SkipTold,
+        Sight::SnapshotWithSessions => Point::SnapshotWithSessions,
+        Sight::LimitsBySnapshot => Point::LimitsBySnapshot,
     }
 }
 

@@ -49,7 +49,7 @@ use crate::{
     },
     schedule::{
         Fault, Schedule,
-        plan::{AxisId, PlanExtension, VersionPlan},
+        plan::{AxisId, VersionPlan},
         strike::{Demand, Strike},
     },
     units::Ns,
@@ -129,7 +129,6 @@ struct World<'s> {
     net: Net,
     /// The links between regions, if the schedule has regions.
     wide: Option<Box<WideArea>>,
-    extension: PlanExtension,
     timeline: Option<&'s mut timeline::Timeline>,
     voters: Vec<NodeId>,
     hosts: Vec<Host>,
@@ -215,7 +214,6 @@ impl<'s> World<'s> {
         let replays_old_messages = schedule.faults.iter().any(|timed| {
             matches!(timed.fault, Fault::AtMoment { strike: Strike::OldMessages, .. })
         });
-        let extension = schedule.plan_extension().unwrap_or_default();
         let clients = clients_of(schedule);
         let next_process = clients.len() as u64;
         let mut watch = Watch::new(oracles, options.trace);
@@ -230,8 +228,7 @@ impl<'s> World<'s> {
             event_code: 0,
             fates,
             net: Net::new(nodes),
-            wide: WideArea::new(extension.regions.clone(), nodes),
-            extension,
+            wide: WideArea::new(plan.regions.clone(), nodes),
             timeline: None,
             hosts,
             voters,

@@ -18,7 +18,7 @@ use super::evidence::Recorder;
 use crate::{
     digest::{Digest, hex},
     explain::evidence::{self, Evidence, Obstacles},
-    oracle::{Broken, Check, Observation, Oracles, Rule, Violation, coverage::Mark},
+    oracle::{Broken, Check, Observation, Oracles, Rule, Violation, coverage::Point},
     outcome::Line,
     process::{Changed, NodeView},
     units::Ns,
@@ -303,7 +303,7 @@ impl Watch {
         if let Some(old_epoch) = &self.old_epoch
             && old_epoch.oracles.terms() > old_epoch.terms
         {
-            self.see(Observation::Met { mark: Mark::OldEpochLed });
+            self.see(Observation::Met { mark: Point::OldEpochLed });
         }
     }
 

@@ -9,7 +9,7 @@ use super::{Event, World, node::host::Host, queue::Class};
 use crate::{
     oracle::{Observation, Phase},
     process::Input,
-    schedule::{Operation, plan::Axis, strike::Demand},
+    schedule::{Operation, plan::AxisId, strike::Demand},
     units::Ns,
     workload::kv::Call,
 };
@@ -129,7 +129,7 @@ impl World<'_> {
     pub(crate) fn check_goal(&mut self) {
         let reached = match self.stage {
             Stage::Chaos => {
-                let waits = self.extension.until_heal || self.manual.was_used;
+                let waits = self.schedule.plan.until_heal || self.manual.was_used;
                 let is_done = !waits && self.clients.iter().all(|client| client.finished());
                 // Leave a quarter of the run's events for the phases after healing.
                 is_done || self.watch.events >= self.schedule.plan.events_max / 4 * 3
@@ -395,7 +395,7 @@ impl World<'_> {
         self.heal_driver_faults(n);
 
         let host = &self.hosts[n];
-        let may_be_ineligible = self.schedule.plan.has(Axis::Leadership) || host.condition.barred;
+        let may_be_ineligible = self.schedule.plan.has(AxisId::Leadership) || host.condition.barred;
         if may_be_ineligible && host.process.is_some() {
             // Allow every node to lead again, because liveness could not be required otherwise.
             // Strict runs leave some nodes at priority 0, with which the group must also work.

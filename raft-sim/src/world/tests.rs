@@ -6,10 +6,10 @@ use super::observe::{Watch, differ};
 use crate::{
     fault::fates::Fates,
     naive::Bug,
-    oracle::{Details, OracleLevel, OracleSetup, Oracles, coverage::Mark},
+    oracle::{Details, OracleLevel, OracleSetup, Oracles, coverage::Point},
     outcome::{RunOptions, RunOutcome, Verdict},
     process::{Changed, NodeView, PeerView, Promises},
-    schedule::{Exception, MessageId, Schedule, axes::AxisChoice, plan::Axis, swarm},
+    schedule::{Exception, MessageId, Schedule, axes::AxisFilter, plan::AxisId, swarm},
     system::System,
     trace::diff,
     workload::kv::Call,
@@ -159,8 +159,8 @@ fn the_order_of_two_completions_changes_the_digest() {
     schedule.plan.disk.reorder = false;
     let changed = naive().run(&schedule, &options);
 
-    assert!(original.stats.axes[Axis::DiskReorder as usize].injected > 0);
-    assert_eq!(changed.stats.axes[Axis::DiskReorder as usize].injected, 0);
+    assert!(original.stats.axes[AxisId::DiskReorder as usize].injected > 0);
+    assert_eq!(changed.stats.axes[AxisId::DiskReorder as usize].injected, 0);
     assert_ne!(original.digest, changed.digest);
 }
 
@@ -261,9 +261,9 @@ fn faulty_runs_of_the_core_are_clean() {
 
 /// Runs `raft-core` with exactly the given kinds of fault, and returns the hit count of each
 /// coverage point.
-fn coverage(axes: &[Axis], seeds: core::ops::Range<u64>) -> Vec<u64> {
-    let choice = AxisChoice { only: axes.to_vec(), without: Vec::new() };
-    let mut coverage = vec![0; Mark::ALL.len()];
+fn coverage(axes: &[AxisId], seeds: core::ops::Range<u64>) -> Vec<u64> {
+    let choice = AxisFilter { only: axes.to_vec(), without: Vec::new() };
+    let mut coverage = vec![0; Point::ALL.len()];
     for seed in seeds {
         let plan = swarm::plan_with("smoke", seed, &choice).unwrap();
         let schedule = swarm::schedule(plan, seed, "core");
@@ -277,7 +277,7 @@ fn coverage(axes: &[Axis], seeds: core::ops::Range<u64>) -> Vec<u64> {
 }
 
 #[track_caller]
-fn assert_covered(coverage: &[u64], marks: &[Mark]) {
+fn assert_covered(coverage: &[u64], marks: &[Point]) {
     for mark in marks {
         assert!(coverage[*mark as usize] > 0, "{} was never hit", mark.name());
     }
@@ -286,25 +286,25 @@ fn assert_covered(coverage: &[u64], marks: &[Mark]) {
 /// The scenario comes from toniq Raft.
 #[test]
 fn mixed_version_runs_cover_upgrades_downgrades_and_unknown_entries() {
-    let coverage = coverage(&[Axis::MixedVersions, Axis::Poison, Axis::Crash], 0..120);
+    let coverage = coverage(&[AxisId::MixedVersions, AxisId::Poison, AxisId::Crash], 0..120);
     assert_covered(
         &coverage,
         &[
-            Mark::NodeUpgraded,
-            Mark::NodeDowngraded,
-            Mark::VersionsMixed,
-            Mark::MessageNotInVersion,
-            Mark::LevelRaised,
-            Mark::MachineFailed,
-            Mark::EntrySkipped,
-            Mark::UnknownEntryStopped,
+            Point::NodeUpgraded,
+            Point::NodeDowngraded,
+            Point::VersionsMixed,
+            Point::MessageNotInVersion,
+            Point::LevelRaised,
+            Point::MachineFailed,
+            Point::EntrySkipped,
+            Point::UnknownEntryStopped,
         ],
     );
 }
 
 #[test]
 fn a_node_that_lost_its_disk_votes_again_with_a_new_incarnation() {
-    let choice = AxisChoice { only: vec![Axis::Replace, Axis::Hold], without: Vec::new() };
+    let choice = AxisFilter { only: vec![AxisId::Replace, AxisId::Hold], without: Vec::new() };
     let mut replaced = 0;
     for seed in 0..60 {
         let plan = swarm::plan_with("smoke", seed, &choice).unwrap();
@@ -312,7 +312,7 @@ fn a_node_that_lost_its_disk_votes_again_with_a_new_incarnation() {
         schedule.faults.truncate(1);
         let outcome = run_core(&schedule);
         assert_clean(seed, &outcome);
-        replaced += outcome.stats.marks[Mark::DiskReplaced as usize];
+        replaced += outcome.stats.marks[Point::DiskReplaced as usize];
     }
 
     assert!(replaced > 10, "{replaced}");
@@ -320,67 +320,74 @@ fn a_node_that_lost_its_disk_votes_again_with_a_new_incarnation() {
 
 #[test]
 fn excluded_nodes_do_not_disrupt_a_recovered_cluster() {
-    let coverage = coverage(&[Axis::Recovery, Axis::Crash, Axis::Snapshots], 0..150);
+    let coverage = coverage(&[AxisId::Recovery, AxisId::Crash, AxisId::Snapshots], 0..150);
     let marks = [
-        Mark::MajorityGivenUp,
-        Mark::AcknowledgedWriteGivenUp,
-        Mark::OtherEpochHeard,
-        Mark::OldEpochLed,
+        Point::MajorityGivenUp,
+        Point::AcknowledgedWriteGivenUp,
+        Point::OtherEpochHeard,
+        Point::OldEpochLed,
     ];
     assert_covered(&coverage, &marks);
 }
 
 #[test]
 fn requests_rejected_by_admission_limits_have_no_effect() {
-    let coverage = coverage(&[Axis::Admission, Axis::Delay, Axis::Crash], 0..80);
+    let coverage = coverage(&[AxisId::Admission, AxisId::Delay, AxisId::Crash], 0..80);
     let marks = [
-        Mark::ProposalWaited,
-        Mark::ProposalKept,
-        Mark::KeptProposalRefused,
-        Mark::DeadlinePassed,
-        Mark::ProposalQueueFull,
-        Mark::ReadQueueFull,
+        Point::ProposalWaited,
+        Point::ProposalKept,
+        Point::KeptProposalRefused,
+        Point::DeadlinePassed,
+        Point::ProposalQueueFull,
+        Point::ReadQueueFull,
     ];
     assert_covered(&coverage, &marks);
 }
 
 #[test]
 fn the_cluster_survives_full_stores_failed_writes_and_unreachable_peers() {
-    let coverage = coverage(&[Axis::StorePressure, Axis::Unreachable, Axis::Partition], 0..60);
-    let marks =
-        [Mark::StoreWasFull, Mark::WriteFailed, Mark::UnreachableInTruth, Mark::UnreachableInError];
+    let coverage =
+        coverage(&[AxisId::StorePressure, AxisId::Unreachable, AxisId::Partition], 0..60);
+    let marks = [
+        Point::StoreWasFull,
+        Point::WriteFailed,
+        Point::UnreachableInTruth,
+        Point::UnreachableInError,
+    ];
     assert_covered(&coverage, &marks);
 }
 
 #[test]
 fn a_disabled_node_is_silent_until_it_is_enabled() {
-    let coverage = coverage(&[Axis::Disable, Axis::Crash], 0..80);
+    let coverage = coverage(&[AxisId::Disable, AxisId::Crash], 0..80);
     let marks = [
-        Mark::TakenOutOfService,
-        Mark::OutOfServiceAfterRestart,
-        Mark::PutBackIntoService,
-        Mark::ShutDown,
+        Point::TakenOutOfService,
+        Point::OutOfServiceAfterRestart,
+        Point::PutBackIntoService,
+        Point::ShutDown,
     ];
     assert_covered(&coverage, &marks);
 }
 
 #[test]
 fn runs_cover_conditional_changes_and_requested_snapshots() {
-    let coverage = coverage(&[Axis::ConditionalChanges, Axis::SnapshotPolicy], 0..60);
-    assert_covered(&coverage, &[Mark::ChangeExpected, Mark::ChangeForced, Mark::SnapshotAsked]);
+    let coverage = coverage(&[AxisId::ConditionalChanges, AxisId::SnapshotPolicy], 0..60);
+    assert_covered(&coverage, &[Point::ChangeExpected, Point::ChangeForced, Point::SnapshotAsked]);
 }
 
 #[test]
 fn a_group_is_bootstrapped_node_by_node_and_each_disk_can_be_forked() {
-    let coverage =
-        coverage(&[Axis::Founding, Axis::PowerLoss, Axis::Membership, Axis::Snapshots], 0..60);
-    assert_covered(&coverage, &[Mark::GroupFounded, Mark::FoundingCameLate, Mark::DiskForked]);
+    let coverage = coverage(
+        &[AxisId::Founding, AxisId::PowerLoss, AxisId::Membership, AxisId::Snapshots],
+        0..60,
+    );
+    assert_covered(&coverage, &[Point::GroupFounded, Point::FoundingCameLate, Point::DiskForked]);
 }
 
 #[test]
 fn faults_that_need_an_operator_are_skipped_on_the_naive_system() {
-    let axes = [Axis::MixedVersions, Axis::Poison, Axis::Replace, Axis::Recovery];
-    let choice = AxisChoice { only: axes.to_vec(), without: Vec::new() };
+    let axes = [AxisId::MixedVersions, AxisId::Poison, AxisId::Replace, AxisId::Recovery];
+    let choice = AxisFilter { only: axes.to_vec(), without: Vec::new() };
     let plan = swarm::plan_with("smoke", 3, &choice).unwrap();
     let outcome = naive().run(&swarm::schedule(plan, 3, "naive"), &RunOptions::default());
 

@@ -3,7 +3,7 @@
 use std::{fs, path::PathBuf};
 
 use clap::Command;
-use raft_sim::{cli::args, schedule::swarm::PROFILES};
+use raft_sim::{cli::args, schedule::swarm::ProfileId};
 
 fn page(name: &str) -> String {
     let docs = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs");
@@ -33,7 +33,7 @@ fn help_and_manual_list_every_profile() {
     let mut flags = command.find_subcommand("fuzz").unwrap().get_arguments();
     let help = flags.find(|arg| arg.get_id() == "profile").unwrap().get_help().unwrap().to_string();
     let text = page("simulate/profiles.md");
-    for name in PROFILES.iter().map(|profile| profile.name) {
+    for name in ProfileId::ALL.iter().map(|profile| profile.name()) {
         assert!(help.contains(name) && text.contains(&format!("`{name}`")), "{name}");
     }
 }

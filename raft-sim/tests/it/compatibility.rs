@@ -1,23 +1,10 @@
-//! Programs and files that worked with earlier releases keep working.
-
-use std::panic::{RefUnwindSafe, UnwindSafe};
+//! Files that worked with earlier releases keep working.
 
 use raft_json::json;
 use raft_sim::{
-    process::{Process, core::Core, letter::Letter},
     schedule::{Fault, Operation, swarm},
     trace::document,
 };
-
-#[test]
-fn the_core_adapter_can_cross_threads_and_sends_letters() {
-    fn check<P>()
-    where
-        P: Process<Message = Letter> + Send + Sync + UnwindSafe + RefUnwindSafe,
-    {
-    }
-    check::<Core>();
-}
 
 #[test]
 fn a_schedule_with_operations_written_as_arrays_loads() {

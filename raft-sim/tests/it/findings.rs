@@ -10,7 +10,7 @@ use raft_sim::{
     },
     naive::Bug,
     outcome::RunOptions,
-    schedule::axes::AxisChoice,
+    schedule::axes::AxisFilter,
 };
 
 use crate::cli_run::{CommandOutput, at, count_at, run};
@@ -20,8 +20,9 @@ fn causes(bug: Bug, wanted: u64) -> BTreeMap<String, u64> {
     let recipe = Recipe {
         system: bug.as_system(),
         profile: "smoke".to_owned(),
-        axes: AxisChoice::default(),
+        axes: AxisFilter::default(),
         settings: Vec::new(),
+        script: None,
     };
 
     let mut found = BTreeMap::new();

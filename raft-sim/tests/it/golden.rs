@@ -8,10 +8,10 @@
 use std::path::{Path, PathBuf};
 
 use raft_sim::{
-    fault::{schedule::Schedule, swarm},
     outcome::{RunOptions, RunOutcome, Verdict},
     process::core::Core,
     replay::replay_trace,
+    schedule::{Schedule, swarm},
     system::System,
     trace::{document::read_schedule, read::read_trace, record::Trace, write::write_trace},
 };

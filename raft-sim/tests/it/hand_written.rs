@@ -7,7 +7,7 @@ use raft_sim::{
     fuzz::recipe::{Recipe, Setting},
     outcome::{RunOptions, RunOutcome, Verdict},
     process::core::Core,
-    schedule::{Schedule, axes::AxisChoice, plan::AxisId, swarm},
+    schedule::{Schedule, axes::AxisFilter, plan::AxisId, swarm},
     system::System,
     trace::{
         document::{read_schedule, write_schedule},
@@ -108,7 +108,7 @@ fn mistakes_in_a_short_schedule_are_named() {
         (json!({ "ops": [3], "faults": [[]] }), "invalid"),
         (with_fault(1, &json!({ "kind": "kill" })), "missing field `node`"),
         (with_fault(1, &json!({ "kind": "kill", "node": "boss" })), "a node id or \"leader\""),
-        (json!({ "plan_extension": { "regions": { "nodes": ["a", "b"] } } }), "no link between"),
+        (json!({ "plan": { "regions": { "nodes": ["a", "b"] } } }), "no link between"),
     ] {
         let error = read_schedule(file.to_string().as_bytes()).unwrap_err().to_string();
         assert!(error.contains(message), "{file}: {error}");
@@ -167,8 +167,8 @@ fn distant_regions_and_thin_links_cause_no_false_alarm() {
         let setting = |path: &str, value: &str| Setting { path: path.into(), value: value.into() };
         let settings = vec![setting("regions.nodes", "a+b"), setting("regions.links", links)];
         let system = System::of::<Core>();
-        let axes = AxisChoice::default();
-        let recipe = Recipe { system, profile: "smoke".to_owned(), axes, settings };
+        let axes = AxisFilter::default();
+        let recipe = Recipe { system, profile: "smoke".to_owned(), axes, settings, script: None };
 
         for seed in 0..3 {
             let outcome = system.run(&recipe.schedule(seed).unwrap(), &RunOptions::default());

@@ -20,7 +20,7 @@ use raft_sim::{
         BootRefused, Effect, EntryId, Input, MessageLabel, Ns, Process, Promises, Start, Stepped,
         view::NodeView,
     },
-    schedule::axes::AxisChoice,
+    schedule::axes::AxisFilter,
     system::System,
 };
 
@@ -130,8 +130,9 @@ fn recipe(variant: u8) -> Recipe {
     Recipe {
         system: System::variant::<Hangs>("hangs", variant),
         profile: "smoke".to_owned(),
-        axes: AxisChoice::default(),
+        axes: AxisFilter::default(),
         settings: Vec::new(),
+        script: None,
     }
 }
 

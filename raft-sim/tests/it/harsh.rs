@@ -4,12 +4,12 @@
 use std::ops::Range;
 
 use raft_sim::{
-    oracle::{Rule, sometimes::Mark},
+    oracle::{Rule, coverage::Point},
     outcome::{RunOptions, Verdict},
     process::core::Core,
     schedule::{
         Fault, Operation, Schedule, TimedFault,
-        plan::Axis,
+        plan::AxisId,
         strike::{Demand, LogBytes, Moment, Oddity, Strike},
         swarm,
     },
@@ -64,7 +64,7 @@ fn a_fault_strikes_at_its_moment_and_once() {
     let moment = Moment::ProposalAccepted;
     let node = 0;
     let for_ns = 1_000_000;
-    let strikes = [(Strike::Kill, Axis::Crash), (Strike::PowerLoss, Axis::PowerLoss)];
+    let strikes = [(Strike::Kill, AxisId::Crash), (Strike::PowerLoss, AxisId::PowerLoss)];
 
     for (strike, axis) in strikes {
         for after_outputs in [0, 1, 64] {
@@ -113,7 +113,7 @@ fn a_correct_group_passes_the_health_and_restart_checks() {
 
 /// Asserts that each coverage point in `marks` is hit by at least one `harsh` seed whose schedule
 /// satisfies `is_relevant`.
-fn assert_all_hit(marks: &[Mark], seeds: Range<u64>, is_relevant: impl Fn(&Schedule) -> bool) {
+fn assert_all_hit(marks: &[Point], seeds: Range<u64>, is_relevant: impl Fn(&Schedule) -> bool) {
     let mut hits = vec![0; marks.len()];
     for seed in seeds {
         let schedule = generated("harsh", seed);
@@ -143,14 +143,14 @@ fn limits_in_bytes_decide_what_is_kept_and_when_a_snapshot_is_due() {
         !limits.is_empty()
     };
 
-    let marks = [Mark::SnapshotForBytes, Mark::LogCutForBytes, Mark::LeftBehindForBytes];
+    let marks = [Point::SnapshotForBytes, Point::LogCutForBytes, Point::LeftBehindForBytes];
     assert_all_hit(&marks, 0..400, limited);
 }
 
 /// The coverage gate requires these points only of large campaigns.
 #[test]
 fn the_default_range_reaches_the_rare_coverage_points() {
-    for mark in [Mark::AckAboveHoleLost, Mark::SnapshotResumed, Mark::TransferCancelled] {
+    for mark in [Point::AckAboveHoleLost, Point::SnapshotResumed, Point::TransferCancelled] {
         let is_hit = |seed| {
             let outcome =
                 System::of::<Core>().run(&generated("harsh", seed), &RunOptions::default());
@@ -162,11 +162,11 @@ fn the_default_range_reaches_the_rare_coverage_points() {
 
 #[test]
 fn snapshots_are_sent_in_chunks_and_resume_after_a_restart() {
-    let marks = [Mark::SnapshotInChunks, Mark::SnapshotResumed];
+    let marks = [Point::SnapshotInChunks, Point::SnapshotResumed];
     let mut hits = [0; 2];
     for seed in 0..50 {
         let mut plan = swarm::plan("smoke", seed).unwrap();
-        let axes = [Axis::Snapshots, Axis::Crash, Axis::PowerLoss];
+        let axes = [AxisId::Snapshots, AxisId::Crash, AxisId::PowerLoss];
         plan.keep_only(&axes);
         plan.axes = axes.iter().map(|axis| axis.name().to_owned()).collect();
         plan.voters = 3;

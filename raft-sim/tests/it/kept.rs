@@ -7,7 +7,7 @@ use raft_sim::{
     fuzz::recipe::Recipe,
     naive::{Bug, systems},
     outcome::RunOptions,
-    schedule::{axes::AxisChoice, plan::Axis},
+    schedule::{axes::AxisFilter, plan::AxisId},
     trace::document::read_schedule,
 };
 
@@ -116,11 +116,12 @@ fn a_saved_schedule_runs_like_its_seed_once_the_bug_is_fixed() {
     let recipe = Recipe {
         system: fixed,
         profile: "mixed".to_owned(),
-        axes: AxisChoice {
-            only: vec![Axis::Loss, Axis::Duplicate, Axis::Delay],
+        axes: AxisFilter {
+            only: vec![AxisId::Loss, AxisId::Duplicate, AxisId::Delay],
             without: Vec::new(),
         },
         settings: Vec::new(),
+        script: None,
     };
     let options = RunOptions::default();
     let seed = at(finding, "/seeds/0").as_u64().unwrap();
@@ -128,7 +129,7 @@ fn a_saved_schedule_runs_like_its_seed_once_the_bug_is_fixed() {
 
     let text = fs::read(dir.path().join(format!("findings/{fingerprint}/drawn.json"))).unwrap();
     let from_file = fixed.run(&read_schedule(&text).unwrap(), &options);
-    assert!(from_seed.stats.axes[Axis::Loss as usize].injected > 0);
+    assert!(from_seed.stats.axes[AxisId::Loss as usize].injected > 0);
     assert_eq!(from_file.digest, from_seed.digest);
     assert!(from_file.stats.events > at(finding, "/event").as_u64().unwrap());
 

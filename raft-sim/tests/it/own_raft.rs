@@ -5,7 +5,7 @@
 mod example;
 
 use raft_sim::{
-    oracle::{Rule, sometimes::Tally},
+    oracle::{Rule, coverage::Tally},
     outcome::{RunOptions, RunOutcome, Verdict},
     schedule::{Schedule, swarm},
     system::System,
@@ -43,10 +43,10 @@ fn the_correct_core_passes_and_hits_every_reachable_coverage_point() {
         );
 
         let declared = (small.promises, small.liberties);
-        tally.add_free(|axis| plan.has(axis), plan.voters, declared, &outcome.stats.marks);
+        tally.add(|axis| plan.has(axis), plan.voters, declared, false, &outcome.stats.marks);
     }
 
-    let missing: Vec<_> = tally.missing().iter().map(|missing| missing.mark.name()).collect();
+    let missing: Vec<_> = tally.gaps().iter().map(|gap| gap.point.name()).collect();
     assert!(missing.is_empty(), "{missing:?}");
 }
 

@@ -8,7 +8,7 @@ use raft_json::json;
 use raft_sim::{
     digest::Digest,
     random::token::{self, SeedArgument, SeedToken},
-    schedule::swarm::{self, PROFILES},
+    schedule::swarm::{self, ProfileId},
 };
 
 const PINNED: &str = include_str!("../../testdata/tokens.txt");
@@ -57,9 +57,9 @@ fn tokens_generate_the_pinned_schedules() {
 
 #[test]
 fn every_profile_is_pinned() {
-    let tokens = PROFILES
+    let tokens = ProfileId::ALL
         .iter()
-        .map(|profile| SeedToken { profile: profile.name.to_owned(), seed: 0 }.to_string());
+        .map(|profile| SeedToken { profile: profile.name().to_owned(), seed: 0 }.to_string());
     let missing: Vec<_> =
         tokens.filter(|token| !PINNED.contains(token)).map(|token| line(&token, 100)).collect();
     assert!(missing.is_empty(), "add to testdata/tokens.txt:\n{}", missing.join("\n"));

@@ -7,7 +7,7 @@ use raft_sim::{
     fuzz::recipe::{Recipe, RecipeError, Setting},
     outcome::{RunOptions, Verdict},
     process::core::Core,
-    schedule::{axes::AxisChoice, plan::Plan, swarm},
+    schedule::{axes::AxisFilter, swarm},
     system::System,
 };
 
@@ -40,8 +40,9 @@ fn recipe(path: &str, value: &str) -> Recipe {
     Recipe {
         system: System::of::<Core>(),
         profile: "smoke".to_owned(),
-        axes: AxisChoice::default(),
+        axes: AxisFilter::default(),
         settings: vec![Setting { path: path.to_owned(), value: value.to_owned() }],
+        script: None,
     }
 }
 
@@ -119,40 +120,4 @@ fn a_run_is_excused_if_a_setting_leaves_no_quorum() {
     let outcome =
         quorum_only.system.run(&quorum_only.schedule(10).unwrap(), &RunOptions::default());
     assert!(matches!(outcome.verdict, Verdict::Excused(_)), "{:?}", outcome.verdict);
-}
-
-/// Users may construct `Plan` with a struct literal, so adding a field would break them. Add new
-/// settings to `PlanExtension` instead.
-#[test]
-fn a_plan_gains_no_fields() {
-    let plan = swarm::plan("smoke", 1).unwrap();
-    let rebuilt = Plan {
-        profile: plan.profile.clone(),
-        voters: plan.voters,
-        stratum: plan.stratum.clone(),
-        axes: plan.axes.clone(),
-        chaos_ns: plan.chaos_ns,
-        events_max: plan.events_max,
-        heal_quorum_only: plan.heal_quorum_only,
-        chaos_from_start: plan.chaos_from_start,
-        knobs: plan.knobs.clone(),
-        net: plan.net.clone(),
-        disk: plan.disk.clone(),
-        timed: plan.timed.clone(),
-        work: plan.work.clone(),
-        snapshots: plan.snapshots.clone(),
-        operate: plan.operate.clone(),
-        versions: plan.versions.clone(),
-        poison: plan.poison.clone(),
-        replace: plan.replace.clone(),
-        recovery: plan.recovery.clone(),
-        admission: plan.admission.clone(),
-        pressure: plan.pressure.clone(),
-        unreachable: plan.unreachable.clone(),
-        disable: plan.disable.clone(),
-        policy: plan.policy.clone(),
-        conditions: plan.conditions.clone(),
-        founding: plan.founding.clone(),
-    };
-    assert_eq!(rebuilt, plan);
 }

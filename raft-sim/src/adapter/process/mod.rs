@@ -39,13 +39,6 @@ pub use stored::{DiskImage, Entry, EntryId, HardRecord, Publish, Snapshot};
 pub use view::{Changed, NodeView, PeerView};
 
 pub use self::core::letter::Wording;
-#[doc(hidden)]
-pub use self::{
-    core::{letter, options},
-    inspect as standing,
-};
-#[doc(hidden)]
-pub use crate::naive;
 pub use crate::units::Ns;
 
 /// The guarantees and capabilities that a system declares. The simulator checks every declared

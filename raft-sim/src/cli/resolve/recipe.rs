@@ -6,10 +6,7 @@ use super::{PROFILE_DEFAULT, check_profile, find_by_names, setting, system};
 use crate::{
     cli::{args::PlanArgs, error::CliError, print, script},
     fuzz::recipe::{Recipe, RecipeError, SCRIPT, Setting},
-    schedule::{
-        axes::{AxisChoice, AxisFilter},
-        plan::AxisId,
-    },
+    schedule::{axes::AxisFilter, plan::AxisId},
     system::System,
 };
 
@@ -52,19 +49,11 @@ pub fn recipe(
     let only = find_by_names("fault kind", &args.only, AxisId::ALL, AxisId::name)?;
     let without = find_by_names("fault kind", &args.without, AxisId::ALL, AxisId::name)?;
 
-    let mut recipe = Recipe {
-        system,
-        profile: profile.to_owned(),
-        axes: AxisChoice::default(),
-        settings: Vec::new(),
-    };
-    recipe.set_axes(&AxisFilter { only, without });
-    recipe.settings.extend(settings);
-    if let Some(path) = &script {
-        recipe.set_script(script::starting_point(path, &system)?);
-    }
+    let script = script.map(|path| script::starting_point(&path, &system)).transpose()?;
+    let axes = AxisFilter { only, without };
+    let recipe = Recipe { system, profile: profile.to_owned(), axes, settings, script };
 
-    let (filter, _) = recipe.filter_and_settings().map_err(|error| refused(&error))?;
+    let (filter, _) = recipe.filter_and_settings();
     check_only(&system, &filter.only, &filter.without)?;
     recipe.plan(first_seed).map_err(|error| refused(&error))?;
     Ok(recipe)
@@ -97,8 +86,6 @@ fn reason_fault_cannot_occur(
     kind: AxisId,
     disabled: &[AxisId],
 ) -> Option<&'static str> {
-    const OF_RUNTIME: &[AxisId] =
-        &[AxisId::Connections, AxisId::ClientFaults, AxisId::Operations, AxisId::Corruption];
     const OF_OPERABLE: &[AxisId] = &[
         AxisId::MixedVersions,
         AxisId::Poison,
@@ -109,7 +96,7 @@ fn reason_fault_cannot_occur(
 
     if disabled.contains(&kind) {
         Some("--without or a probability of 0 disables it")
-    } else if OF_RUNTIME.contains(&kind) && !system.is_runtime() {
+    } else if kind.is_of_runtime() && !system.is_runtime() {
         Some("it needs --system runtime")
     } else if OF_OPERABLE.contains(&kind) && !system.promises.operable {
         Some("the system does not declare `operable`")

@@ -2,7 +2,7 @@
 //! scripts.
 
 use crate::{
-    process::options::options as core_options,
+    process::core::options::options as core_options,
     schedule::{Operation, plan::Plan},
     workload::reads::Level,
 };

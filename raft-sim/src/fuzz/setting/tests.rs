@@ -1,19 +1,7 @@
 //! Tests of how `--set` overrides change a plan.
 
 use super::*;
-use crate::{
-    fuzz::recipe::Recipe,
-    naive::Bug,
-    outcome::RunOptions,
-    schedule::{
-        Schedule,
-        axes::{AxisChoice, AxisFilter},
-    },
-    trace::{
-        document::{read_schedule, write_schedule},
-        record::Trace,
-    },
-};
+use crate::{fuzz::recipe::Recipe, naive::Bug, schedule::axes::AxisFilter};
 
 fn plan(seed: u64, settings: &[(&str, &str)]) -> Result<Plan, RecipeError> {
     let settings = settings
@@ -22,8 +10,9 @@ fn plan(seed: u64, settings: &[(&str, &str)]) -> Result<Plan, RecipeError> {
     let recipe = Recipe {
         system: Bug::None.as_system(),
         profile: "default".to_owned(),
-        axes: AxisChoice::default(),
+        axes: AxisFilter::default(),
         settings: settings.collect(),
+        script: None,
     };
     recipe.plan(seed)
 }
@@ -76,14 +65,14 @@ fn generated_fields_are_adjusted_to_overrides() {
 fn setting_a_field_enables_its_axis() {
     for seed in 0..40 {
         let often = plan(seed, &[("snapshots.every_entries", "10")]).unwrap();
-        assert!(often.is_on(AxisId::Snapshots) && often.snapshots.keep_entries > 0, "seed {seed}");
+        assert!(often.has(AxisId::Snapshots) && often.snapshots.keep_entries > 0, "seed {seed}");
 
         let generated = plan(seed, &[]).unwrap();
         let never = plan(seed, &[("pressure.gap_ns", "0")]).unwrap();
         assert_eq!(never.axes, generated.axes, "seed {seed}");
 
         let lost = plan(seed, &[("replace.gap_ns", "1s")]).unwrap();
-        assert!(lost.is_on(AxisId::Replace) && !lost.members_change(), "seed {seed}");
+        assert!(lost.has(AxisId::Replace) && !lost.members_change(), "seed {seed}");
     }
 }
 
@@ -92,8 +81,8 @@ fn a_probability_of_zero_disables_its_axis() {
     for seed in 0..20 {
         let settings = [("axis.loss", "0"), ("net.duplicate", "0%"), ("axis.delay", "0")];
         let reliable = plan(seed, &settings).unwrap();
-        assert!(!reliable.is_on(AxisId::Loss) && !reliable.is_on(AxisId::Duplicate), "seed {seed}");
-        assert!(reliable.is_on(AxisId::Delay), "seed {seed}");
+        assert!(!reliable.has(AxisId::Loss) && !reliable.has(AxisId::Duplicate), "seed {seed}");
+        assert!(reliable.has(AxisId::Delay), "seed {seed}");
     }
 }
 
@@ -104,46 +93,4 @@ fn a_later_probability_overrides_zero() {
         let direct = plan(seed, &[("net.hold", "5%")]).unwrap();
         assert_eq!(overridden.axes, direct.axes, "seed {seed}");
     }
-}
-
-/// `AxisId::Example` is a placeholder for a kind of fault that a later release adds.
-#[test]
-fn a_new_axis_and_its_setting_reach_the_schedule_and_the_trace() {
-    let system = Bug::None.as_system();
-    let mut recipe = Recipe {
-        system,
-        profile: "smoke".to_owned(),
-        axes: AxisChoice::default(),
-        settings: Vec::new(),
-    };
-    let trace_lists_axis = |schedule: &Schedule| {
-        let options = RunOptions::default();
-        let trace = Trace::of_run(&system, schedule, &options, &system.run(schedule, &options));
-        trace.footer.counts["axes"].get("example").is_some()
-    };
-
-    let plain = recipe.schedule(3).unwrap();
-    assert!(plain.unknown.is_empty() && !trace_lists_axis(&plain));
-
-    recipe.set_axes(&AxisFilter { only: vec![AxisId::Example], without: Vec::new() });
-    let forced = recipe.schedule(3).unwrap();
-    assert_eq!(forced.plan.axes, ["example"]);
-    assert_ne!(forced.plan_extension().unwrap().example, 0);
-    assert!(trace_lists_axis(&forced));
-
-    recipe.settings = vec![Setting { path: "example".to_owned(), value: "7".to_owned() }];
-    let file = write_schedule(&recipe.schedule(3).unwrap());
-    let read = read_schedule(file.as_bytes()).unwrap();
-    assert!(read.plan.is_on(AxisId::Example));
-    assert_eq!(read.plan_extension().unwrap().example, 7);
-
-    for (bad, field) in [("10", "plan_extension.example: 10"), ("true", "plan_extension: invalid")]
-    {
-        let file = file.replace("\"example\": 7", &format!("\"example\": {bad}"));
-        let error = read_schedule(file.as_bytes()).unwrap_err().to_string();
-        assert!(error.contains(field), "{error}");
-    }
-
-    recipe.settings[0].value = "10".to_owned();
-    assert!(matches!(recipe.schedule(3), Err(RecipeError::Range { high: 9, .. })));
 }

@@ -203,7 +203,7 @@ impl<'a> Search<'a> {
     /// possible and reproduces the failure.
     pub(super) fn list_steps(&mut self) -> bool {
         // The times of a schedule that starts with a script count from the end of the script.
-        let has_script = self.best.unknown.contains_key("script");
+        let has_script = self.best.has_script();
         if self.stats.ended != Ended::Minimal || self.run.is_none() || has_script {
             return false;
         }

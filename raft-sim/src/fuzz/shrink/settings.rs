@@ -3,10 +3,7 @@
 use super::Search;
 use crate::{
     error::CliError,
-    schedule::{
-        Schedule,
-        plan::{Plan, PlanExtension},
-    },
+    schedule::{Schedule, plan::Plan},
 };
 
 /// The simplifications to try, each of which disables one feature.
@@ -44,10 +41,13 @@ pub(super) fn simplify(search: &mut Search<'_>) -> Result<(), CliError> {
         })?;
     }
 
-    if search.best.plan_extension().is_ok_and(|extension| extension != PlanExtension::default()) {
+    let plan = &search.best.plan;
+    if plan.until_heal || plan.reads_at_leader || !plan.regions.nodes.is_empty() {
         search.try_candidates(1, &|best, _| {
             let mut smaller = best.clone();
-            smaller.set_plan_extension(&PlanExtension::default());
+            smaller.plan.regions = Default::default();
+            smaller.plan.until_heal = false;
+            smaller.plan.reads_at_leader = false;
             Some(smaller)
         })?;
     }

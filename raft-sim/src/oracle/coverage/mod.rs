@@ -13,60 +13,30 @@ mod watch;
 
 pub(crate) use purpose::Purpose;
 pub use reach::Asks;
-pub use tally::{GATE_RUNS, Gap, Missing, Tally};
+pub use tally::{GATE_RUNS, Gap, Tally};
 pub(super) use watch::Coverage;
 
-macro_rules! marks {
-    (
-        $($(#[$doc:meta])* $variant:ident => $name:literal),+ $(,)?;
-        $($(#[$new_doc:meta])* $new:ident => $new_name:literal),* $(,)?
-    ) => {
+macro_rules! points {
+    ($($(#[$doc:meta])* $variant:ident => $name:literal,)+) => {
         /// A coverage point: a state that some bug needs, and that a fuzz campaign should reach.
-        ///
-        /// This is the extensible successor of [`Mark`]. Later releases add points only here.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
-        pub enum Point { $($(#[$doc])* $variant,)+ $($(#[$new_doc])* $new,)* }
+        pub enum Point { $($(#[$doc])* $variant,)+ }
 
         impl Point {
-            /// Every coverage point. The list starts with the points of [`Mark::ALL`].
-            pub const ALL: &'static [Self] = &[$(Self::$variant,)+ $(Self::$new,)*];
+            /// Every coverage point, in the order in which their counts are reported.
+            pub const ALL: &'static [Self] = &[$(Self::$variant,)+];
 
             /// Returns the name of this point in reports and traces.
             #[must_use]
             pub const fn name(self) -> &'static str {
-                match self { $(Self::$variant => $name,)+ $(Self::$new => $new_name,)* }
+                match self { $(Self::$variant => $name,)+ }
             }
-
-            /// Converts this coverage point to a [`Mark`]. Returns `None` if that enum, which never
-            /// gains variants, does not include it.
-            #[must_use]
-            pub fn mark(self) -> Option<Mark> {
-                Mark::ALL.get(self as usize).copied()
-            }
-        }
-
-        impl From<Mark> for Point {
-            fn from(mark: Mark) -> Self {
-                mark.point()
-            }
-        }
-
-        /// A coverage point: a hard-to-reach state that a fuzz campaign should reach.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum Mark { $($(#[$doc])* $variant),+ }
-        impl Mark {
-            /// All variants, in the order in which their counts are reported.
-            pub const ALL: &'static [Self] = &[$(Self::$variant),+];
-            const fn point(self) -> Point { match self { $(Self::$variant => Point::$variant),+ } }
-            /// Returns the name of this coverage point in reports.
-            #[must_use]
-            pub const fn name(self) -> &'static str { match self { $(Self::$variant => $name),+ } }
         }
     };
 }
 
-marks! {
+points! {
     /// Two candidates split the votes of a term, and no node won it before the next term began.
     VoteSplit => "vote-split",
     /// Three or more nodes were candidates at the same time.
@@ -275,9 +245,8 @@ marks! {
     /// A node learned of changed session limits from a snapshot.
     LimitsBySnapshot => "limits-by-snapshot",
     /// A client was notified that the group had skipped its command.
-    SkipTold => "skipped-command-told";
-    // Add new coverage points here, because adding a variant to the exhaustive public enum `Mark`
-    // would be a breaking change.
+    SkipTold => "skipped-command-told",
+    // The remaining points are those of the system `runtime`.
     /// A server found its data directory corrupt when it started.
     DamageAtStart => "damage-at-start",
     /// A running server found a corrupt file.
@@ -438,9 +407,6 @@ marks! {
     HelpAddLearner => "help-add-learner",
 }
 
-/// The number of coverage points in [`Mark`], which are the hard-to-reach states that the simulator
-/// counts.
-pub const MARKS: usize = Mark::ALL.len();
 /// The number of coverage points.
 pub(crate) const POINTS: usize = Point::ALL.len();
 
@@ -449,16 +415,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_mark_is_a_point_with_the_same_name_and_position() {
-        for (mark, point) in Mark::ALL.iter().zip(Point::ALL) {
-            assert_eq!((Point::from(*mark), mark.name()), (*point, point.name()));
-            assert_eq!(point.mark(), Some(*mark));
-        }
-    }
-
-    #[test]
     fn the_names_of_coverage_points_are_unique() {
-        const { assert!(MARKS >= 24) };
         let mut names: Vec<_> = Point::ALL.iter().map(|point| point.name()).collect();
         names.sort_unstable();
         names.dedup();

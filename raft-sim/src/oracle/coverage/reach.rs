@@ -1,9 +1,9 @@
 //! The faults, cluster size and guarantees that a run needs in order to reach each coverage point.
 
-use super::{Mark, Point};
-use crate::{process::Liberties, schedule::plan::Axis};
+use super::Point;
+use crate::{process::Liberties, schedule::plan::AxisId};
 
-use Axis::{
+use AxisId::{
     Admission, Clog, ClusterPowerLoss, ConditionalChanges, Crash, Delay, Disable, DiskLatency,
     DiskReorder, Duplicate, Founding, Hold, Leadership, Loss, Membership, MixedVersions, Partition,
     Pause, Poison, PowerLoss, Recovery, Replace, SlowNode, SnapshotPolicy, Snapshots,
@@ -11,15 +11,16 @@ use Axis::{
 };
 
 /// The kinds of fault that prevent nodes from communicating.
-const DISCONNECTS: &[Axis] = &[Partition, Loss, Delay, Clog, Pause];
+const DISCONNECTS: &[AxisId] = &[Partition, Loss, Delay, Clog, Pause];
 /// The kinds of fault that can depose a leader.
-const DEPOSES: &[Axis] = &[Partition, Loss, Delay, Clog, Pause, Crash, PowerLoss, ClusterPowerLoss];
+const DEPOSES: &[AxisId] =
+    &[Partition, Loss, Delay, Clog, Pause, Crash, PowerLoss, ClusterPowerLoss];
 /// The kinds of fault that restart nodes.
-const RESTARTS: &[Axis] = &[Crash, PowerLoss, ClusterPowerLoss];
+const RESTARTS: &[AxisId] = &[Crash, PowerLoss, ClusterPowerLoss];
 /// The kinds of fault that cause power losses.
-const CUTS_POWER: &[Axis] = &[PowerLoss, ClusterPowerLoss];
+const CUTS_POWER: &[AxisId] = &[PowerLoss, ClusterPowerLoss];
 /// The kinds of fault that slow down disks.
-const SLOWS_DISKS: &[Axis] = &[DiskLatency, SlowNode];
+const SLOWS_DISKS: &[AxisId] = &[DiskLatency, SlowNode];
 
 /// A capability of the implementation, or a feature of the run, without which a coverage point is
 /// unreachable.
@@ -81,7 +82,7 @@ impl Point {
     /// Returns the fault axes of which a run must enable *at least one* for this point to be expected.
     /// An empty list imposes no such condition.
     #[must_use]
-    pub const fn needs(self) -> &'static [Axis] {
+    pub const fn needs(self) -> &'static [AxisId] {
         match self {
             Self::CasFailed
             | Self::SessionOpened
@@ -179,7 +180,7 @@ impl Point {
     /// Returns the kinds of fault that must *all* be enabled for a run to reach this coverage
     /// point, in addition to one of [`Point::needs`].
     #[must_use]
-    pub const fn needs_all(self) -> &'static [Axis] {
+    pub const fn needs_all(self) -> &'static [AxisId] {
         match self {
             Self::AckAboveHoleLost => &[DiskReorder],
             Self::UnknownEntryStopped => &[Poison],
@@ -366,49 +367,5 @@ impl Point {
     pub const fn per_thousand(self) -> u64 {
         // Some profiles of the runtime lack the incidents that these points need.
         if self.is_of_runtime() { 0 } else { 1 }
-    }
-}
-
-impl Mark {
-    /// Returns [`Point::needs`] for the point of this mark.
-    #[must_use]
-    pub const fn needs(self) -> &'static [Axis] {
-        self.point().needs()
-    }
-
-    /// Returns [`Point::needs_all`] for the point of this mark.
-    #[must_use]
-    pub const fn needs_all(self) -> &'static [Axis] {
-        self.point().needs_all()
-    }
-
-    /// Returns [`Point::voters_min`] for the point of this mark.
-    #[must_use]
-    pub const fn voters_min(self) -> u32 {
-        self.point().voters_min()
-    }
-
-    /// Returns [`Point::asks`] for the point of this mark.
-    #[must_use]
-    pub const fn asks(self) -> Asks {
-        self.point().asks()
-    }
-
-    /// Returns [`Point::is_out_of_reach`] for the point of this mark.
-    #[must_use]
-    pub const fn is_out_of_reach(self, liberties: Liberties) -> bool {
-        self.point().is_out_of_reach(liberties)
-    }
-
-    /// Returns [`Point::is_below_layer`] for the point of this mark.
-    #[must_use]
-    pub const fn is_below_layer(self) -> bool {
-        self.point().is_below_layer()
-    }
-
-    /// Returns [`Point::per_thousand`] for the point of this mark.
-    #[must_use]
-    pub const fn per_thousand(self) -> u64 {
-        self.point().per_thousand()
     }
 }

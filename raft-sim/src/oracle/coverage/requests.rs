@@ -5,7 +5,7 @@
 
 use raft_core::{LogIndex, Role};
 
-use super::{Coverage, Mark};
+use super::{Coverage, Point};
 use crate::{schedule::Operation, workload::reads::Level};
 
 impl Coverage {
@@ -19,11 +19,11 @@ impl Coverage {
         refused: bool,
     ) {
         match level {
-            Level::Linearizable => self.hit_if(role == Role::Follower, Mark::FollowerRead),
-            Level::ThroughLog => self.hit(Mark::ReadThroughLog),
+            Level::Linearizable => self.hit_if(role == Role::Follower, Point::FollowerRead),
+            Level::ThroughLog => self.hit(Point::ReadThroughLog),
             Level::Local => {
-                self.hit(if refused { Mark::StaleReadRefused } else { Mark::LocalRead });
-                self.hit_if(!refused && min_index > LogIndex::ZERO, Mark::LocalReadNamedIndex);
+                self.hit(if refused { Point::StaleReadRefused } else { Point::LocalRead });
+                self.hit_if(!refused && min_index > LogIndex::ZERO, Point::LocalReadNamedIndex);
             }
             Level::Lease => {}
         }
@@ -32,11 +32,11 @@ impl Coverage {
     /// Records that a node definitely rejected a request for the reason `why`.
     pub(in crate::oracle) fn on_declined(&mut self, why: &str) {
         match why {
-            "queue-full" => self.hit(Mark::ProposalQueueFull),
-            "apply-queue-full" => self.hit(Mark::ApplyQueueFull),
-            "read-queue-full" => self.hit(Mark::ReadQueueFull),
-            "deadline-passed" => self.hit(Mark::DeadlinePassed),
-            "election-lost" => self.hit(Mark::KeptProposalRefused),
+            "queue-full" => self.hit(Point::ProposalQueueFull),
+            "apply-queue-full" => self.hit(Point::ApplyQueueFull),
+            "read-queue-full" => self.hit(Point::ReadQueueFull),
+            "deadline-passed" => self.hit(Point::DeadlinePassed),
+            "election-lost" => self.hit(Point::KeptProposalRefused),
             _ => {}
         }
     }
@@ -54,15 +54,15 @@ impl Coverage {
         }
 
         match operation {
-            Operation::Transfer { .. } => self.hit_if(displaced, Mark::TransferReplaced),
-            Operation::CancelTransfer => self.hit_if(displaced, Mark::TransferCancelled),
-            Operation::Campaign { ahead } => self.hit_if(*ahead > 0, Mark::CampaignNamedTerm),
-            Operation::StepDown => self.hit(Mark::SteppedDown),
-            Operation::ForgetLeader => self.hit(Mark::LeaderForgotten),
+            Operation::Transfer { .. } => self.hit_if(displaced, Point::TransferReplaced),
+            Operation::CancelTransfer => self.hit_if(displaced, Point::TransferCancelled),
+            Operation::Campaign { ahead } => self.hit_if(*ahead > 0, Point::CampaignNamedTerm),
+            Operation::StepDown => self.hit(Point::SteppedDown),
+            Operation::ForgetLeader => self.hit(Point::LeaderForgotten),
             Operation::Eligibility { priority, can_lead } => {
-                self.hit_if(*priority == 0 || !can_lead, Mark::MayNotCampaign);
+                self.hit_if(*priority == 0 || !can_lead, Point::MayNotCampaign);
             }
-            Operation::Lease { .. } => self.hit(Mark::LeaseSwitched),
+            Operation::Lease { .. } => self.hit(Point::LeaseSwitched),
             _ => {}
         }
     }
@@ -72,7 +72,7 @@ impl Coverage {
 mod tests {
     use super::*;
 
-    fn hits(coverage: &Coverage, mark: Mark) -> u64 {
+    fn hits(coverage: &Coverage, mark: Point) -> u64 {
         coverage.counts[mark as usize]
     }
 
@@ -87,24 +87,24 @@ mod tests {
         coverage.on_ready(Role::Leader, Level::ThroughLog, LogIndex::ZERO, false);
         coverage.on_ready(Role::Follower, Level::Local, LogIndex::ZERO, false);
         coverage.on_ready(Role::Follower, Level::Local, LogIndex(2), true);
-        for mark in [Mark::FollowerRead, Mark::ReadThroughLog, Mark::LocalRead] {
+        for mark in [Point::FollowerRead, Point::ReadThroughLog, Point::LocalRead] {
             assert_eq!(hits(&coverage, mark), 1, "{}", mark.name());
         }
-        assert_eq!(hits(&coverage, Mark::StaleReadRefused), 1);
-        assert_eq!(hits(&coverage, Mark::LocalReadNamedIndex), 0, "it was refused");
+        assert_eq!(hits(&coverage, Point::StaleReadRefused), 1);
+        assert_eq!(hits(&coverage, Point::LocalReadNamedIndex), 0, "it was refused");
 
         coverage.on_ready(Role::Follower, Level::Local, LogIndex(2), false);
-        assert_eq!(hits(&coverage, Mark::LocalReadNamedIndex), 1);
+        assert_eq!(hits(&coverage, Point::LocalReadNamedIndex), 1);
     }
 
     #[test]
     fn each_rejection_hits_its_coverage_point() {
         let cases = [
-            ("queue-full", Mark::ProposalQueueFull),
-            ("apply-queue-full", Mark::ApplyQueueFull),
-            ("read-queue-full", Mark::ReadQueueFull),
-            ("deadline-passed", Mark::DeadlinePassed),
-            ("election-lost", Mark::KeptProposalRefused),
+            ("queue-full", Point::ProposalQueueFull),
+            ("apply-queue-full", Point::ApplyQueueFull),
+            ("read-queue-full", Point::ReadQueueFull),
+            ("deadline-passed", Point::DeadlinePassed),
+            ("election-lost", Point::KeptProposalRefused),
         ];
 
         for (why, mark) in cases {
@@ -121,13 +121,13 @@ mod tests {
         let replace = Operation::Transfer { to: 2, replace: true };
         let idle = Operation::Eligibility { priority: 0, can_lead: true };
         let cases = [
-            (replace, Mark::TransferReplaced),
-            (Operation::CancelTransfer, Mark::TransferCancelled),
-            (Operation::Campaign { ahead: 2 }, Mark::CampaignNamedTerm),
-            (Operation::StepDown, Mark::SteppedDown),
-            (Operation::ForgetLeader, Mark::LeaderForgotten),
-            (idle, Mark::MayNotCampaign),
-            (Operation::Lease { on: false }, Mark::LeaseSwitched),
+            (replace, Point::TransferReplaced),
+            (Operation::CancelTransfer, Point::TransferCancelled),
+            (Operation::Campaign { ahead: 2 }, Point::CampaignNamedTerm),
+            (Operation::StepDown, Point::SteppedDown),
+            (Operation::ForgetLeader, Point::LeaderForgotten),
+            (idle, Point::MayNotCampaign),
+            (Operation::Lease { on: false }, Point::LeaseSwitched),
         ];
 
         for (operation, mark) in cases {

@@ -4,7 +4,7 @@ use super::Point;
 use crate::schedule::plan::AxisId;
 
 impl Point {
-    pub(super) const fn is_of_runtime(self) -> bool {
+    pub(crate) const fn is_of_runtime(self) -> bool {
         self as usize >= Self::DamageAtStart as usize
     }
 

@@ -7,10 +7,10 @@
 
 use core::fmt;
 
-use super::{Asks, Mark, POINTS, Point};
+use super::{Asks, POINTS, Point};
 use crate::{
     process::{Liberties, Promises},
-    schedule::plan::{Axis, AxisId},
+    schedule::plan::AxisId,
 };
 
 /// The coverage totals of a fuzz campaign: for each point, the number of runs in which it was
@@ -27,20 +27,8 @@ pub struct Tally {
     pub hit: Vec<u64>,
 }
 
-/// A coverage point that a fuzz campaign hit too rarely or not at all.
+/// A coverage point that too few runs reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Missing {
-    /// The coverage point.
-    pub mark: Mark,
-    /// The number of runs in which the point was reachable.
-    pub armed: u64,
-    /// The number of those runs in which the point was hit.
-    pub hit: u64,
-}
-
-/// A coverage point that too few runs reached. This is the successor of [`Missing`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Gap {
     /// The coverage point.
     pub point: Point,
@@ -53,17 +41,6 @@ pub struct Gap {
 impl Gap {
     const fn is_below_threshold(&self) -> bool {
         self.hit.saturating_mul(1_000) < self.armed.saturating_mul(self.point.per_thousand())
-    }
-
-    /// Returns this gap as a [`Missing`], if its point is a [`Mark`].
-    pub(crate) fn missing(self) -> Option<Missing> {
-        Some(Missing { mark: self.point.mark()?, armed: self.armed, hit: self.hit })
-    }
-}
-
-impl From<Missing> for Gap {
-    fn from(Missing { mark, armed, hit }: Missing) -> Self {
-        Self { point: mark.into(), armed, hit }
     }
 }
 
@@ -79,7 +56,7 @@ impl fmt::Display for Gap {
     }
 }
 
-/// The minimum number of runs for which [`Tally::gate`] reports missing coverage.
+/// The minimum number of runs from which a fuzz campaign must have no [`Gap`].
 pub const GATE_RUNS: u64 = 1_000;
 
 impl Default for Tally {
@@ -90,33 +67,9 @@ impl Default for Tally {
 
 impl Tally {
     /// Adds one run to the coverage statistics. `has` returns whether a kind of fault was enabled,
-    /// `promises` are the guarantees that the Raft implementation declares, and `marks` are the hit
-    /// counts of the coverage points from [`crate::oracle::Oracles::marks`].
+    /// and `marks` are the hit counts of the coverage points. If the nodes ran `in_servers`, the
+    /// simulator saw only their recorded steps.
     pub fn add(
-        &mut self,
-        has: impl Fn(Axis) -> bool,
-        voters: u32,
-        promises: Promises,
-        marks: &[u64],
-    ) {
-        self.add_free(has, voters, (promises, Liberties::default()), marks);
-    }
-
-    /// Counts one run like [`Tally::add`], for an implementation that declares deviations from
-    /// standard behaviour (`Liberties`).
-    pub fn add_free(
-        &mut self,
-        has: impl Fn(Axis) -> bool,
-        voters: u32,
-        declared: (Promises, Liberties),
-        marks: &[u64],
-    ) {
-        self.add_run(|axis| axis.as_axis().is_some_and(&has), voters, declared, false, marks);
-    }
-
-    /// Counts one run like [`Tally::add_free`]. If the nodes ran `in_servers`, the simulator saw only
-    /// their recorded steps.
-    pub(crate) fn add_run(
         &mut self,
         has: impl Fn(AxisId) -> bool,
         voters: u32,
@@ -130,9 +83,6 @@ impl Tally {
         let has_groups = was_hit(Point::GroupOpened);
 
         self.runs += 1;
-        // A caller may have built this tally with one slot for each `Mark`.
-        self.armed.resize(POINTS, 0);
-        self.hit.resize(POINTS, 0);
 
         for (at, point) in Point::ALL.iter().enumerate() {
             let needs = point.needs();
@@ -157,8 +107,8 @@ impl Tally {
                     && !(layer && point.is_below_layer())
                     && (!in_servers || point.shows_in_servers())
                     && voters >= point.voters_min()
-                    && (needs.is_empty() || needs.iter().any(|axis| has((*axis).into())))
-                    && point.needs_all().iter().all(|axis| has((*axis).into()))
+                    && (needs.is_empty() || needs.iter().any(|axis| has(*axis)))
+                    && point.needs_all().iter().all(|axis| has(*axis))
             };
 
             if is_armed {
@@ -181,12 +131,6 @@ impl Tally {
         }
     }
 
-    /// Returns the points that were reachable but hit too rarely, regardless of the number of runs.
-    #[must_use]
-    pub fn missing(&self) -> Vec<Missing> {
-        self.gaps().into_iter().filter_map(Gap::missing).collect()
-    }
-
     /// Returns the coverage points that too few runs reached, whatever the number of runs.
     #[must_use]
     pub fn gaps(&self) -> Vec<Gap> {
@@ -196,74 +140,76 @@ impl Tally {
             .filter(Gap::is_below_threshold)
             .collect()
     }
-
-    /// Returns [`Tally::missing`] once [`GATE_RUNS`] runs have been counted, and an empty list before
-    /// that.
-    #[must_use]
-    pub fn gate(&self) -> Vec<Missing> {
-        if self.runs < GATE_RUNS { Vec::new() } else { self.missing() }
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::oracle::testkit::ALL;
-    use Axis::{Crash, DiskReorder, Duplicate, Loss, Partition, PowerLoss};
+    use AxisId::{Crash, DiskReorder, Duplicate, Loss, Partition, PowerLoss};
+
+    fn add(
+        tally: &mut Tally,
+        has: impl Fn(AxisId) -> bool,
+        voters: u32,
+        promises: Promises,
+        marks: &[u64],
+    ) {
+        tally.add(has, voters, (promises, Liberties::default()), false, marks);
+    }
 
     #[test]
-    fn the_gate_reports_reachable_points_that_were_never_hit() {
-        let only = |on: Axis| move |axis: Axis| axis == on;
+    fn reachable_points_that_were_never_hit_are_gaps() {
+        let only = |on: AxisId| move |axis: AxisId| axis == on;
         let mut tally = Tally::default();
         let mut marks = [1; POINTS];
-        marks[Mark::DuplicateCrossedTerms as usize] = 0;
+        marks[Point::DuplicateCrossedTerms as usize] = 0;
         // A run that opens sessions uses the state machine layer, for which fewer low-level points
         // are expected.
-        marks[Mark::SessionOpened as usize] = 0;
+        marks[Point::SessionOpened as usize] = 0;
 
         for _ in 0..999 {
-            tally.add(only(Duplicate), 3, ALL, &marks);
+            add(&mut tally, only(Duplicate), 3, ALL, &marks);
         }
-        assert_eq!(tally.gate(), [], "too few runs for the gate");
-        assert_eq!(tally.missing().len(), 1);
+        assert_eq!(tally.gaps().len(), 1);
 
         let mut other = Tally::default();
-        other.add(only(Loss), 3, ALL, &[0; POINTS]);
+        add(&mut other, only(Loss), 3, ALL, &[0; POINTS]);
         tally.merge(&other);
         assert_eq!(tally.runs, 1_000);
 
         let missing: Vec<_> =
-            tally.gate().iter().map(|gap| (gap.mark, gap.armed, gap.hit)).collect();
-        let lost_once = |mark: &Mark| {
+            tally.gaps().iter().map(|gap| (gap.point, gap.armed, gap.hit)).collect();
+        let lost_once = |mark: &Point| {
             let plain = mark.needs_all().is_empty() && mark.asks() != Asks::Layer;
             mark.needs().contains(&Loss) && plain
         };
-        assert!(missing.contains(&(Mark::DuplicateCrossedTerms, 999, 0)));
-        assert!(missing.contains(&(Mark::TwoLeaders, 1, 0)));
-        assert!(!missing.iter().any(|(mark, ..)| *mark == Mark::CasFailed), "999 of 1,000");
-        assert_eq!(missing.len(), 1 + Mark::ALL.iter().filter(|mark| lost_once(mark)).count());
+        assert!(missing.contains(&(Point::DuplicateCrossedTerms, 999, 0)));
+        assert!(missing.contains(&(Point::TwoLeaders, 1, 0)));
+        assert!(!missing.iter().any(|(mark, ..)| *mark == Point::CasFailed), "999 of 1,000");
+        assert_eq!(missing.len(), 1 + Point::ALL.iter().filter(|mark| lost_once(mark)).count());
     }
 
     #[test]
-    fn the_gate_asks_for_one_run_in_a_thousand() {
+    fn a_point_needs_one_run_in_a_thousand() {
         let mut tally = Tally::default();
         let mut marks = [1; POINTS];
-        tally.add(|_| true, 3, ALL, &marks);
-        marks[Mark::VoteSplit as usize] = 0;
+        add(&mut tally, |_| true, 3, ALL, &marks);
+        marks[Point::VoteSplit as usize] = 0;
         for _ in 0..999 {
-            tally.add(|_| true, 3, ALL, &marks);
+            add(&mut tally, |_| true, 3, ALL, &marks);
         }
-        assert_eq!(tally.gate(), []);
+        assert_eq!(tally.gaps(), []);
 
-        tally.add(|_| true, 3, ALL, &marks);
-        assert_eq!(tally.gate(), [Missing { mark: Mark::VoteSplit, armed: 1_001, hit: 1 }]);
+        add(&mut tally, |_| true, 3, ALL, &marks);
+        assert_eq!(tally.gaps(), [Gap { point: Point::VoteSplit, armed: 1_001, hit: 1 }]);
     }
 
     #[test]
     fn unreachable_points_are_not_required() {
-        let armed = |voters, promises, axes: &[Axis], mark: Mark| {
+        let armed = |voters, promises, axes: &[AxisId], mark: Point| {
             let mut tally = Tally::default();
-            tally.add(|axis| axes.contains(&axis), voters, promises, &[0; POINTS]);
+            add(&mut tally, |axis| axes.contains(&axis), voters, promises, &[0; POINTS]);
             tally.armed[mark as usize] == 1
         };
         let plain = Promises {
@@ -273,22 +219,22 @@ mod tests {
             ..ALL
         };
 
-        assert!(armed(3, ALL, &[Partition], Mark::PreVoteRefused));
-        assert!(!armed(3, plain, &[Partition], Mark::PreVoteRefused));
-        assert!(!armed(1, ALL, &[Partition], Mark::TwoLeaders));
-        assert!(armed(1, ALL, &[Crash], Mark::LeaderCrashed));
-        assert!(!armed(3, plain, &[Crash], Mark::EntriesRead));
-        assert!(!armed(3, plain, &[Axis::SlowNode], Mark::CommitAheadOfDisk));
-        assert!(armed(3, ALL, &[Axis::SlowNode], Mark::CommitAheadOfDisk));
-        assert!(!armed(3, ALL, &[PowerLoss], Mark::AckAboveHoleLost));
-        assert!(armed(3, ALL, &[PowerLoss, DiskReorder], Mark::AckAboveHoleLost));
+        assert!(armed(3, ALL, &[Partition], Point::PreVoteRefused));
+        assert!(!armed(3, plain, &[Partition], Point::PreVoteRefused));
+        assert!(!armed(1, ALL, &[Partition], Point::TwoLeaders));
+        assert!(armed(1, ALL, &[Crash], Point::LeaderCrashed));
+        assert!(!armed(3, plain, &[Crash], Point::EntriesRead));
+        assert!(!armed(3, plain, &[AxisId::SlowNode], Point::CommitAheadOfDisk));
+        assert!(armed(3, ALL, &[AxisId::SlowNode], Point::CommitAheadOfDisk));
+        assert!(!armed(3, ALL, &[PowerLoss], Point::AckAboveHoleLost));
+        assert!(armed(3, ALL, &[PowerLoss, DiskReorder], Point::AckAboveHoleLost));
     }
 
     #[test]
     fn points_that_a_declared_deviation_rules_out_are_not_required() {
-        let armed = |liberties, mark: Mark| {
+        let armed = |liberties, mark: Point| {
             let mut tally = Tally::default();
-            tally.add_free(|_| true, 3, (ALL, liberties), &[0; POINTS]);
+            tally.add(|_| true, 3, (ALL, liberties), false, &[0; POINTS]);
             tally.armed[mark as usize] == 1
         };
         let waits = Liberties { waits_for_disk: true, ..Liberties::default() };
@@ -296,14 +242,16 @@ mod tests {
         let whole = Liberties { whole_appends: true, ..Liberties::default() };
 
         for (liberties, mark) in [
-            (waits, Mark::AcksOutOfOrder),
-            (waits, Mark::AckAboveHoleLost),
-            (whole, Mark::CommitBlockedByPriorTerm),
-            (hides, Mark::AppendRefused),
-            (hides, Mark::CommitBlockedByPriorTerm),
+            (waits, Point::AcksOutOfOrder),
+            (waits, Point::AckAboveHoleLost),
+            (whole, Point::CommitBlockedByPriorTerm),
+            (hides, Point::AppendRefused),
+            (hides, Point::CommitBlockedByPriorTerm),
         ] {
             assert!(armed(Liberties::default(), mark) && !armed(liberties, mark), "{mark:?}");
         }
-        assert!(armed(waits, Mark::AppendRefused) && armed(waits, Mark::CommitBlockedByPriorTerm));
+        assert!(
+            armed(waits, Point::AppendRefused) && armed(waits, Point::CommitBlockedByPriorTerm)
+        );
     }
 }

@@ -5,7 +5,7 @@
 
 use raft_core::{LogIndex, NodeId, Role, Term};
 
-use super::{Mark, POINTS, Point};
+use super::{POINTS, Point};
 use crate::{
     oracle::mirrors::{Mirrors, NODES_MAX},
     process::{Changed, NodeView},
@@ -87,7 +87,7 @@ impl Coverage {
         let node = &mirrors.nodes[slot];
         self.hit_if(
             node.boot > 1 && node.disk.last() > mirrors.committed.last(),
-            Mark::RestartWithTail,
+            Point::RestartWithTail,
         );
 
         let applied = &mut self.applied[slot];
@@ -97,7 +97,7 @@ impl Coverage {
 
         let up = mirrors.nodes_where(|node| node.up);
         if mirrors.commit_quorum.is_in(up) {
-            self.hit_if(self.quorum_lost, Mark::QuorumLostAndRegained);
+            self.hit_if(self.quorum_lost, Point::QuorumLostAndRegained);
             self.quorum_lost = false;
             self.started = true;
         }
@@ -115,13 +115,13 @@ impl Coverage {
         let survived = self.last_durable.has_writes_of(event, slot);
         if survived {
             // These writes became durable because of the crash, so they do not count as reordered.
-            self.counts[Mark::AcksOutOfOrder as usize] -= self.last_durable.writes - 1;
+            self.counts[Point::AcksOutOfOrder as usize] -= self.last_durable.writes - 1;
             self.last_durable.writes = 0;
         }
-        self.hit_if(grew || survived, Mark::CrashBetweenPersistAndSend);
+        self.hit_if(grew || survived, Point::CrashBetweenPersistAndSend);
 
         let up = mirrors.nodes_where(|node| node.up) & mirrors.voters();
-        self.hit_if(up == 0, Mark::AllNodesDown);
+        self.hit_if(up == 0, Point::AllNodesDown);
         if self.started && !mirrors.commit_quorum.is_in(up) {
             self.quorum_lost = true;
         }
@@ -144,7 +144,7 @@ impl Coverage {
         if after.role == Role::Leader {
             self.hit_if(
                 after.commit > after.durable && after.commit > before.commit,
-                Mark::CommitAheadOfDisk,
+                Point::CommitAheadOfDisk,
             );
             if before.role == Role::Leader && before.term == after.term {
                 self.on_leader_progress(mirrors, slot, changed, before, after);
@@ -154,27 +154,27 @@ impl Coverage {
         let (pending, limit) = after.loads.persists;
         let (pending_before, _) = before.loads.persists;
         let has_filled = limit > 0 && pending >= limit && pending_before < limit;
-        self.hit_if(has_filled, Mark::PersistWindowFull);
+        self.hit_if(has_filled, Point::PersistWindowFull);
     }
 
     fn on_role(&mut self, mirrors: &Mirrors, slot: usize, before: &NodeView, after: &NodeView) {
         match (before.role, after.role) {
-            (Role::PreCandidate, Role::Follower) => self.hit(Mark::PreVoteRefused),
+            (Role::PreCandidate, Role::Follower) => self.hit(Point::PreVoteRefused),
             (Role::Leader, role) => {
                 self.hit_if(
                     role == Role::Follower && before.term == after.term,
-                    Mark::CheckQuorumStepdown,
+                    Point::CheckQuorumStepdown,
                 );
-                self.hit_if(mirrors.newest_leader_term > before.term, Mark::MinorityLeaderFenced);
+                self.hit_if(mirrors.newest_leader_term > before.term, Point::MinorityLeaderFenced);
                 self.hit_if(
                     before.last.index > mirrors.committed.last(),
-                    Mark::LeaderDeposedWithTail,
+                    Point::LeaderDeposedWithTail,
                 );
                 let commit_term =
                     mirrors.nodes[slot].memory.link(after.commit).map(|link| link.term);
                 self.hit_if(
                     commit_term.is_none_or(|term| term < before.term),
-                    Mark::LeaderWithoutCommit,
+                    Point::LeaderWithoutCommit,
                 );
             }
             _ => {}
@@ -184,7 +184,7 @@ impl Coverage {
             if after.term > self.election_term {
                 let split =
                     self.candidates.count_ones() > 1 && !mirrors.had_leader(self.election_term);
-                self.hit_if(split, Mark::VoteSplit);
+                self.hit_if(split, Point::VoteSplit);
                 self.election_term = after.term;
                 self.candidates = 1 << slot;
             } else if after.term == self.election_term {
@@ -192,14 +192,14 @@ impl Coverage {
             }
             let running =
                 mirrors.nodes_where(|node| node.up && node.role == Role::Candidate).count_ones();
-            self.hit_if(running >= 3, Mark::ThreeCandidates);
+            self.hit_if(running >= 3, Point::ThreeCandidates);
         }
 
         if after.role == Role::Leader {
             let others = mirrors.nodes_where(|node| {
                 node.up && node.role == Role::Leader && node.term != after.term
             });
-            self.hit_if(others != 0, Mark::TwoLeaders);
+            self.hit_if(others != 0, Point::TwoLeaders);
         }
     }
 
@@ -220,7 +220,7 @@ impl Coverage {
             .iter()
             .zip(&before.peers)
             .any(|(new, old)| new.peer == old.peer && new.next < old.next);
-        self.hit_if(next_decreased, Mark::AppendRefused);
+        self.hit_if(next_decreased, Point::AppendRefused);
         if self.blocked[slot] == after.term {
             return;
         }
@@ -246,14 +246,14 @@ impl Coverage {
         });
         if mirrors.nodes[slot].quorum.is_in(holders) {
             self.blocked[slot] = after.term;
-            self.hit(Mark::CommitBlockedByPriorTerm);
+            self.hit(Point::CommitBlockedByPriorTerm);
         }
     }
 
     /// Records that a log that was durable up to `durable` was truncated from index `from`.
     pub(in crate::oracle) fn on_truncated(&mut self, from: LogIndex, durable: LogIndex) {
-        self.hit(Mark::FollowerTruncated);
-        self.hit_if(from <= durable, Mark::DurableTailTruncated);
+        self.hit(Point::FollowerTruncated);
+        self.hit_if(from <= durable, Point::DurableTailTruncated);
     }
 
     /// Records that a write became durable at `slot` in `event`. A second write in the same event
@@ -261,7 +261,7 @@ impl Coverage {
     pub(in crate::oracle) fn on_durable(&mut self, event: u64, slot: usize) {
         if self.last_durable.has_writes_of(event, slot) {
             self.last_durable.writes += 1;
-            self.counts[Mark::AcksOutOfOrder as usize] += 1;
+            self.counts[Point::AcksOutOfOrder as usize] += 1;
         } else {
             self.last_durable = DurableBatch { event, slot, writes: 1 };
         }
@@ -270,7 +270,7 @@ impl Coverage {
     /// Records that the node at `slot` applied the entry at `index`.
     pub(in crate::oracle) fn on_applied(&mut self, slot: usize, index: LogIndex) {
         self.applied[slot].this_boot = index;
-        self.hit_if(index <= self.applied[slot].earlier_boots, Mark::ApplyReplayed);
+        self.hit_if(index <= self.applied[slot].earlier_boots, Point::ApplyReplayed);
     }
 
     /// Records the delivery of a duplicate, or of a message whose sender has crashed.
@@ -281,8 +281,8 @@ impl Coverage {
         copy: bool,
         sender_gone: bool,
     ) {
-        self.hit_if(copy && receiver > sent, Mark::DuplicateCrossedTerms);
-        self.hit_if(sender_gone, Mark::MessageOutlivedSender);
+        self.hit_if(copy && receiver > sent, Point::DuplicateCrossedTerms);
+        self.hit_if(sender_gone, Point::MessageOutlivedSender);
     }
 
     /// Records at the end of a run that `unknown` writes had an unknown outcome, of which
@@ -290,8 +290,8 @@ impl Coverage {
     pub(in crate::oracle) fn on_final(&mut self, unknown: u64, unknown_applied: u64) {
         if !self.unknown_counted {
             self.unknown_counted = true;
-            self.counts[Mark::UnknownYetApplied as usize] = unknown_applied;
-            self.counts[Mark::UnknownNeverApplied as usize] = unknown - unknown_applied;
+            self.counts[Point::UnknownYetApplied as usize] = unknown_applied;
+            self.counts[Point::UnknownNeverApplied as usize] = unknown - unknown_applied;
         }
     }
 }
@@ -307,7 +307,7 @@ mod tests {
     };
 
     impl Kit {
-        fn hits(&self, mark: Mark) -> u64 {
+        fn hits(&self, mark: Point) -> u64 {
             self.oracles.hits()[mark as usize]
         }
     }
@@ -315,7 +315,7 @@ mod tests {
     /// Asserts that the coverage point `mark` has not been hit yet, runs `action`, and asserts that
     /// it has been hit exactly once.
     #[track_caller]
-    fn assert_hit_once(mark: Mark, mut kit: Kit, action: impl FnOnce(&mut Kit)) -> Kit {
+    fn assert_hit_once(mark: Point, mut kit: Kit, action: impl FnOnce(&mut Kit)) -> Kit {
         assert_eq!(kit.hits(mark), 0, "{} came too early", mark.name());
         action(&mut kit);
         assert_eq!(kit.hits(mark), 1, "{}", mark.name());
@@ -331,7 +331,7 @@ mod tests {
         let mut kit = Kit::new(3);
         kit.vote(1, 1, 1).unwrap();
         kit.vote(2, 1, 2).unwrap();
-        assert_hit_once(Mark::VoteSplit, kit, |kit| kit.vote(1, 2, 1).unwrap());
+        assert_hit_once(Point::VoteSplit, kit, |kit| kit.vote(1, 2, 1).unwrap());
 
         let mut kit = Kit::new(3);
         kit.vote(1, 1, 1).unwrap();
@@ -339,51 +339,52 @@ mod tests {
         kit.vote(3, 1, 2).unwrap();
         kit.lead(2).unwrap();
         kit.vote(1, 2, 1).unwrap();
-        assert_eq!(kit.hits(Mark::VoteSplit), 0, "n2 won the term");
+        assert_eq!(kit.hits(Point::VoteSplit), 0, "n2 won the term");
 
         let mut kit = Kit::new(3);
         kit.vote(1, 1, 1).unwrap();
         kit.vote(2, 2, 2).unwrap();
-        assert_hit_once(Mark::ThreeCandidates, kit, |kit| kit.vote(3, 3, 3).unwrap());
+        assert_hit_once(Point::ThreeCandidates, kit, |kit| kit.vote(3, 3, 3).unwrap());
 
         let mut kit = Kit::new(3);
         kit.view(1, |view| view.role = Role::PreCandidate).unwrap();
-        assert_hit_once(Mark::PreVoteRefused, kit, |kit| {
+        assert_hit_once(Point::PreVoteRefused, kit, |kit| {
             kit.view(1, |view| view.role = Role::Follower).unwrap();
         });
 
         let mut kit = Kit::new(3);
         kit.view(1, |view| view.role = Role::PreCandidate).unwrap();
         kit.vote(1, 1, 1).unwrap();
-        assert_eq!(kit.hits(Mark::PreVoteRefused), 0, "n1 became a candidate");
+        assert_eq!(kit.hits(Point::PreVoteRefused), 0, "n1 became a candidate");
     }
 
     #[test]
     fn leader_points_are_detected() {
         let kit = Kit::settled(2);
-        assert_hit_once(Mark::CheckQuorumStepdown, kit, |kit| {
+        assert_hit_once(Point::CheckQuorumStepdown, kit, |kit| {
             kit.view(1, |view| view.role = Role::Follower).unwrap();
         });
 
         let kit = Kit::settled(2);
-        let kit = assert_hit_once(Mark::TwoLeaders, kit, |kit| kit.elect(2, 2, &[3]).unwrap());
+        let kit = assert_hit_once(Point::TwoLeaders, kit, |kit| kit.elect(2, 2, &[3]).unwrap());
         let kit =
-            assert_hit_once(Mark::MinorityLeaderFenced, kit, |kit| kit.vote(1, 2, 0).unwrap());
-        assert_eq!(kit.hits(Mark::CheckQuorumStepdown), 0, "a newer term deposed it");
-        assert_eq!(kit.hits(Mark::LeaderWithoutCommit), 0);
-        assert_eq!(kit.hits(Mark::LeaderDeposedWithTail), 0);
+            assert_hit_once(Point::MinorityLeaderFenced, kit, |kit| kit.vote(1, 2, 0).unwrap());
+        assert_eq!(kit.hits(Point::CheckQuorumStepdown), 0, "a newer term deposed it");
+        assert_eq!(kit.hits(Point::LeaderWithoutCommit), 0);
+        assert_eq!(kit.hits(Point::LeaderDeposedWithTail), 0);
 
         let mut kit = Kit::new(3);
         kit.elect(1, 1, &[2]).unwrap();
         kit.append(1, 1, 1).unwrap();
-        let kit = assert_hit_once(Mark::LeaderWithoutCommit, kit, |kit| kit.vote(1, 2, 0).unwrap());
-        assert_eq!(kit.hits(Mark::LeaderDeposedWithTail), 1);
+        let kit =
+            assert_hit_once(Point::LeaderWithoutCommit, kit, |kit| kit.vote(1, 2, 0).unwrap());
+        assert_eq!(kit.hits(Point::LeaderDeposedWithTail), 1);
 
         let kit = Kit::settled(2);
-        assert_hit_once(Mark::LeaderCrashed, kit, |kit| kit.crash(1).unwrap());
+        assert_hit_once(Point::LeaderCrashed, kit, |kit| kit.crash(1).unwrap());
 
         let kit = Kit::settled(2);
-        assert_hit_once(Mark::AppendRefused, kit, |kit| {
+        assert_hit_once(Point::AppendRefused, kit, |kit| {
             kit.view(1, |view| view.peers[0].next = LogIndex(3)).unwrap();
             kit.view(1, |view| view.peers[0].next = LogIndex(2)).unwrap();
         });
@@ -393,12 +394,12 @@ mod tests {
     fn log_points_are_detected() {
         let mut kit = Kit::settled(2);
         kit.append(2, 1, 1).unwrap();
-        let kit = assert_hit_once(Mark::FollowerTruncated, kit, |kit| truncate(kit, 2, 3));
-        assert_eq!(kit.hits(Mark::DurableTailTruncated), 0);
+        let kit = assert_hit_once(Point::FollowerTruncated, kit, |kit| truncate(kit, 2, 3));
+        assert_eq!(kit.hits(Point::DurableTailTruncated), 0);
 
         let mut kit = Kit::settled(2);
         kit.replicate(2, 1, 1).unwrap();
-        assert_hit_once(Mark::DurableTailTruncated, kit, |kit| truncate(kit, 2, 3));
+        assert_hit_once(Point::DurableTailTruncated, kit, |kit| truncate(kit, 2, 3));
 
         // n2 leads term 2, and a quorum has an uncommitted entry of term 1.
         let mut kit = Kit::settled(2);
@@ -410,7 +411,7 @@ mod tests {
             view.peers[1].next = LogIndex(upto + 1);
         };
         kit.view(2, |view| n3(view, 2)).unwrap();
-        assert_hit_once(Mark::CommitBlockedByPriorTerm, kit, |kit| {
+        assert_hit_once(Point::CommitBlockedByPriorTerm, kit, |kit| {
             kit.view(2, |view| n3(view, 3)).unwrap();
             kit.view(2, |view| view.peers[1].inflight = 1).unwrap();
         });
@@ -421,13 +422,13 @@ mod tests {
         for node in [2, 3] {
             kit.replicate(node, 1, 1).unwrap();
         }
-        assert_hit_once(Mark::CommitAheadOfDisk, kit, |kit| kit.commit(1, 1).unwrap());
+        assert_hit_once(Point::CommitAheadOfDisk, kit, |kit| kit.commit(1, 1).unwrap());
     }
 
     #[test]
     fn disk_points_are_detected() {
         let kit = Kit::new(3);
-        assert_hit_once(Mark::AcksOutOfOrder, kit, |kit| {
+        assert_hit_once(Point::AcksOutOfOrder, kit, |kit| {
             let write = |sequence| Observation::PersistDurable {
                 node: NodeId(1),
                 sequence,
@@ -441,23 +442,23 @@ mod tests {
             kit.oracles.observe(8, 0, write(3)).unwrap();
         });
 
-        assert_hit_once(Mark::PersistWindowFull, Kit::new(3), |kit| {
+        assert_hit_once(Point::PersistWindowFull, Kit::new(3), |kit| {
             kit.view(1, |view| view.loads.persists = (4, 4)).unwrap();
             kit.view(1, |view| view.term = Term(1)).unwrap();
         });
 
         let mut kit = Kit::new(3);
         kit.emit_write(1, Some(hard(1, 1)), None, &[]).unwrap();
-        assert_hit_once(Mark::CrashBetweenPersistAndSend, kit, |kit| {
+        assert_hit_once(Point::CrashBetweenPersistAndSend, kit, |kit| {
             kit.crash_leaving(1, hard(1, 1), 0).unwrap();
         });
 
         let mut kit = Kit::new(3);
         kit.emit_write(1, Some(hard(1, 1)), None, &[]).unwrap();
-        let kit = assert_hit_once(Mark::PowerLossLostWrites, kit, |kit| {
+        let kit = assert_hit_once(Point::PowerLossLostWrites, kit, |kit| {
             kit.crash_leaving(1, hard(0, 0), 0).unwrap();
         });
-        assert_eq!(kit.hits(Mark::CrashBetweenPersistAndSend), 0);
+        assert_eq!(kit.hits(Point::CrashBetweenPersistAndSend), 0);
 
         let mut kit = Kit::new(3);
         kit.emit_write(1, Some(hard(1, 1)), None, &[]).unwrap();
@@ -482,10 +483,10 @@ mod tests {
             };
             kit.oracles.observe(9, 0, gone).unwrap();
         };
-        let kit = assert_hit_once(Mark::CrashBetweenPersistAndSend, kit, survivors);
-        assert_eq!(kit.hits(Mark::AcksOutOfOrder), 0);
+        let kit = assert_hit_once(Point::CrashBetweenPersistAndSend, kit, survivors);
+        assert_eq!(kit.hits(Point::AcksOutOfOrder), 0);
 
-        assert_hit_once(Mark::AckAboveHoleLost, kit, |kit| {
+        assert_hit_once(Point::AckAboveHoleLost, kit, |kit| {
             kit.observe(Observation::AckedWritesLost { node: NodeId(1), count: 2 }).unwrap();
         });
     }
@@ -495,27 +496,27 @@ mod tests {
         let mut kit = Kit::settled(2);
         kit.replicate(2, 1, 1).unwrap();
         kit.crash(2).unwrap();
-        assert_hit_once(Mark::RestartWithTail, kit, |kit| kit.boot(2).unwrap());
+        assert_hit_once(Point::RestartWithTail, kit, |kit| kit.boot(2).unwrap());
 
         let mut kit = Kit::settled(2);
         kit.crash(1).unwrap();
         kit.crash(2).unwrap();
-        let mut kit = assert_hit_once(Mark::AllNodesDown, kit, |kit| kit.crash(3).unwrap());
+        let mut kit = assert_hit_once(Point::AllNodesDown, kit, |kit| kit.crash(3).unwrap());
         kit.boot(1).unwrap();
-        let kit = assert_hit_once(Mark::QuorumLostAndRegained, kit, |kit| {
+        let kit = assert_hit_once(Point::QuorumLostAndRegained, kit, |kit| {
             kit.boot(2).unwrap();
             kit.boot(3).unwrap();
         });
-        assert_eq!(kit.hits(Mark::RestartWithTail), 0, "all of it was committed");
+        assert_eq!(kit.hits(Point::RestartWithTail), 0, "all of it was committed");
 
         let mut kit = Kit::settled(2);
         kit.apply(2, 1).unwrap();
         kit.crash(2).unwrap();
         kit.boot(2).unwrap();
         kit.commit(2, 2).unwrap();
-        assert_hit_once(Mark::ApplyReplayed, kit, |kit| kit.apply(2, 2).unwrap());
+        assert_hit_once(Point::ApplyReplayed, kit, |kit| kit.apply(2, 2).unwrap());
 
-        assert_hit_once(Mark::EntriesRead, Kit::settled(2), |kit| {
+        assert_hit_once(Point::EntriesRead, Kit::settled(2), |kit| {
             let read =
                 Observation::ReadEntries { node: NodeId(1), first: LogIndex(1), last: LogIndex(2) };
             kit.observe(read).unwrap();
@@ -532,11 +533,11 @@ mod tests {
             sender_gone,
         };
 
-        assert_hit_once(Mark::DuplicateCrossedTerms, Kit::settled(1), |kit| {
+        assert_hit_once(Point::DuplicateCrossedTerms, Kit::settled(1), |kit| {
             kit.observe(late(true, false, 1)).unwrap();
             kit.observe(late(true, false, 0)).unwrap();
         });
-        assert_hit_once(Mark::MessageOutlivedSender, Kit::settled(1), |kit| {
+        assert_hit_once(Point::MessageOutlivedSender, Kit::settled(1), |kit| {
             kit.observe(late(false, true, 1)).unwrap();
         });
     }
@@ -554,25 +555,25 @@ mod tests {
         let applied = LogIndex(5);
         let final_state = Observation::Final { node, applied, machine: 0, view: &view };
         let kit =
-            assert_hit_once(Mark::UnknownYetApplied, kit, |kit| kit.observe(final_state).unwrap());
-        assert_eq!(kit.hits(Mark::UnknownNeverApplied), 1, "reads do not count");
+            assert_hit_once(Point::UnknownYetApplied, kit, |kit| kit.observe(final_state).unwrap());
+        assert_eq!(kit.hits(Point::UnknownNeverApplied), 1, "reads do not count");
 
         let mut kit = Kit::settled(1);
         kit.observe(Observation::OpRefused { op: 1 }).unwrap();
         kit.observe(Observation::OpAccepted { op: 2, node }).unwrap();
-        assert_hit_once(Mark::ProposalSuperseded, kit, |kit| {
+        assert_hit_once(Point::ProposalSuperseded, kit, |kit| {
             kit.observe(Observation::OpRefused { op: 2 }).unwrap();
         });
 
         let mut kit = Kit::settled(1);
         kit.observe(Observation::OpInvoked { op: 1, read: true }).unwrap();
-        let kit = assert_hit_once(Mark::ReadWaitedForApply, kit, |kit| {
+        let kit = assert_hit_once(Point::ReadWaitedForApply, kit, |kit| {
             kit.observe(Observation::OpAccepted { op: 1, node }).unwrap();
         });
-        let kit = assert_hit_once(Mark::ReadFailed, kit, |kit| {
+        let kit = assert_hit_once(Point::ReadFailed, kit, |kit| {
             kit.observe(Observation::ReadFailed { op: 1, node }).unwrap();
         });
-        assert_hit_once(Mark::CasFailed, kit, |kit| {
+        assert_hit_once(Point::CasFailed, kit, |kit| {
             kit.observe(Observation::CasFailed { op: 1 }).unwrap()
         });
     }
@@ -582,7 +583,7 @@ mod tests {
         let mut kit = Kit::new(3);
         kit.vote(1, 1, 1).unwrap();
         kit.vote(1, 2, 1).unwrap();
-        assert_eq!(kit.hits(Mark::VoteSplit), 0);
+        assert_eq!(kit.hits(Point::VoteSplit), 0);
         kit.log(1, 1, &[entry(1, 1)]).unwrap();
         assert_eq!(kit.node(1).view.last, LogPosition::new(Term(1), LogIndex(1)));
     }

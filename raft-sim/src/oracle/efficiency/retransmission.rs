@@ -5,7 +5,7 @@ use raft_core::{LogIndex, Term};
 use crate::{
     oracle::{About, Check, Cluster, Defect},
     process::{Claim, MessageKind, MessageLabel, PeerView},
-    schedule::{plan::Axis, strike::Demand},
+    schedule::{plan::AxisId, strike::Demand},
     units::{Ns, time},
 };
 
@@ -241,7 +241,7 @@ fn is_tracked(cluster: &impl Cluster, label: &MessageLabel) -> bool {
 /// Returns whether the plan enables only fault axes that affect the timing of disks, nodes or clocks,
 /// and at most two terms have had a leader.
 fn is_lossless(cluster: &impl Cluster) -> bool {
-    let harmless = [Axis::DiskLatency, Axis::DiskReorder, Axis::SlowNode, Axis::Drift];
+    let harmless = [AxisId::DiskLatency, AxisId::DiskReorder, AxisId::SlowNode, AxisId::Drift];
     let mut axes = cluster.schedule().plan.axes.iter();
     cluster.terms() <= 2 && axes.all(|name| harmless.iter().any(|axis| axis.name() == name))
 }

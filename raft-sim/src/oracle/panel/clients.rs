@@ -6,7 +6,7 @@
 use raft_core::{LogIndex, NodeId, Role};
 
 use super::{
-    super::{Check, coverage::Mark},
+    super::{Check, coverage::Point},
     Oracles,
 };
 use crate::{
@@ -44,8 +44,8 @@ impl Oracles {
                 self.read_freshness.on_dropped(op);
                 self.ops.note_unknown(op);
             }
-            Observation::ReadFailed { .. } => self.coverage.hit(Mark::ReadFailed),
-            Observation::CasFailed { .. } => self.coverage.hit(Mark::CasFailed),
+            Observation::ReadFailed { .. } => self.coverage.hit(Point::ReadFailed),
+            Observation::CasFailed { .. } => self.coverage.hit(Point::CasFailed),
             _ => {}
         }
         Ok(())
@@ -72,7 +72,7 @@ impl Oracles {
 
         let slot = self.mirrors.slot(node);
         let mirror = &self.mirrors.nodes[slot];
-        self.coverage.hit_if(mirror.commit > mirror.applied, Mark::ReadWaitedForApply);
+        self.coverage.hit_if(mirror.commit > mirror.applied, Point::ReadWaitedForApply);
     }
 
     fn on_declined(&mut self, op: u64, node: NodeId, why: &str) -> Check {
@@ -97,8 +97,8 @@ impl Oracles {
         let mirror = &self.mirrors.nodes[slot];
         let unbound = mirror.quorum.all() & !self.lease_bound.bound_to(slot, mirror.term, at);
         let down = self.mirrors.nodes_where(|voter| !voter.up);
-        self.coverage.hit_if(unbound != 0, Mark::LeaseReadWithoutAll);
-        self.coverage.hit_if(unbound & down != 0, Mark::LeaseReadAfterCrash);
+        self.coverage.hit_if(unbound != 0, Point::LeaseReadWithoutAll);
+        self.coverage.hit_if(unbound & down != 0, Point::LeaseReadAfterCrash);
 
         if self.is_on(Rule::LeaseBound) {
             self.lease_bound.on_lease_read(&self.mirrors, slot, at)?;
@@ -160,7 +160,7 @@ impl Oracles {
             return Ok(());
         }
 
-        self.coverage.hit_if(record.accepted, Mark::ProposalSuperseded);
+        self.coverage.hit_if(record.accepted, Point::ProposalSuperseded);
         if self.is_on(Rule::NothingLost) {
             self.nothing_lost.on_refused(&mut self.ops, op)?;
         }

@@ -7,7 +7,7 @@
 use raft_core::{DisableReason, LogIndex, LogPosition, NodeId, Role, SnapshotMeta, Term};
 
 use super::{
-    super::{Check, coverage::Mark, mirrors::CommitStep},
+    super::{Check, coverage::Point, mirrors::CommitStep},
     Oracles, elected,
 };
 use crate::{
@@ -83,7 +83,7 @@ impl Oracles {
             }
             Observation::ReadEntries { node, first, last } => self.on_read(node, first, last)?,
             Observation::AckedWritesLost { count, .. } => {
-                self.coverage.hit_if(count > 0, Mark::AckAboveHoleLost)
+                self.coverage.hit_if(count > 0, Point::AckAboveHoleLost)
             }
 
             Observation::ApplyHanded { node, first, last } => self.on_apply(node, first, last)?,
@@ -165,7 +165,7 @@ impl Oracles {
 
     fn on_read(&mut self, node: NodeId, first: LogIndex, last: LogIndex) -> Check {
         let slot = self.mirrors.slot(node);
-        self.coverage.hit(Mark::EntriesRead);
+        self.coverage.hit(Point::EntriesRead);
 
         if self.is_on(Rule::LaneOrder) {
             self.external_checks[Rule::LaneOrder as usize] += 1;
@@ -211,7 +211,7 @@ impl Oracles {
     fn on_installed(&mut self, node: NodeId, index: LogIndex, machine: Option<u64>) -> Check {
         let slot = self.mirrors.slot(node);
         self.apply.on_installed(slot, index);
-        self.coverage.hit(Mark::SnapshotInstalled);
+        self.coverage.hit(Point::SnapshotInstalled);
 
         if self.is_on(Rule::SnapshotAgrees)
             && let Some(machine) = machine
@@ -332,8 +332,8 @@ impl Oracles {
         let grew =
             hard != before || changed_from.is_some_and(|from| from <= LogIndex(log.len() as u64));
         self.coverage.on_crash(event, &self.mirrors, slot, grew);
-        self.coverage.hit_if(role == Role::Leader, Mark::LeaderCrashed);
-        self.coverage.hit_if(lost > 0, Mark::PowerLossLostWrites);
+        self.coverage.hit_if(role == Role::Leader, Point::LeaderCrashed);
+        self.coverage.hit_if(lost > 0, Point::PowerLossLostWrites);
 
         if self.is_on(Rule::OneVotePerTerm) {
             self.vote.on_durable(slot, node, before, hard)?;
@@ -369,8 +369,8 @@ impl Oracles {
         if changed.any(Changed::CONFIGURATION) {
             self.mirrors.update_quorum(slot, after);
             if after.role == Role::Leader && before.role == Role::Leader {
-                self.coverage.hit_if(before.voters != after.voters, Mark::VotersChanged);
-                self.coverage.hit_if(!after.outgoing.is_empty(), Mark::JointEntered);
+                self.coverage.hit_if(before.voters != after.voters, Point::VotersChanged);
+                self.coverage.hit_if(!after.outgoing.is_empty(), Point::JointEntered);
             }
             if self.is_on(Rule::ConfigurationSafety) {
                 self.configuration.on_view(&self.mirrors, slot, before, after)?;
@@ -410,7 +410,7 @@ impl Oracles {
     fn on_elected(&mut self, at: Ns, slot: usize, term: Term) -> Check {
         let (leadership, previous) = self.mirrors.begin_leadership(slot, term);
         self.coverage
-            .hit_if(self.lease_bound.won_by_transfer(slot, term), Mark::LeadershipHandedOver);
+            .hit_if(self.lease_bound.won_by_transfer(slot, term), Point::LeadershipHandedOver);
         self.contacts.on_elected(slot, at);
         self.vote.on_elected(term, self.mirrors.nodes[slot].id);
 
@@ -531,7 +531,7 @@ impl Oracles {
             let before = self.mirrors.nodes[slot].hard;
             let stopped = matches!(hard.disabled, Some(DisableReason::UnsupportedEntry { .. }));
             self.coverage
-                .hit_if(stopped && hard.disabled != before.disabled, Mark::UnknownEntryStopped);
+                .hit_if(stopped && hard.disabled != before.disabled, Point::UnknownEntryStopped);
             self.persist_before_send.on_term(&self.mirrors, slot, hard.term);
             self.mirrors.note_hard(slot, hard);
             if self.is_on(Rule::OneVotePerTerm) {
@@ -600,7 +600,7 @@ impl Oracles {
         let slot = self.mirrors.slot(node);
         let to = self.mirrors.slot(to);
         self.contacts.on_sent(slot, to, label, at);
-        self.coverage.hit_if(label.kind == MessageKind::TIMEOUT_NOW, Mark::TransferAsked);
+        self.coverage.hit_if(label.kind == MessageKind::TIMEOUT_NOW, Point::TransferAsked);
 
         if self.is_on(Rule::PersistBeforeSend) {
             self.persist_before_send.on_sent(&self.mirrors, slot, label)?;

@@ -13,7 +13,7 @@ use raft_core::{LogIndex, NodeId, RecoveryPlan, Term};
 
 use crate::oracle::{
     About, Check, Oracles, Rule, broken,
-    coverage::Mark,
+    coverage::Point,
     mirrors::{Mirrors, Quorum},
     safety::completeness::Completeness,
 };
@@ -40,8 +40,8 @@ impl Oracles {
         self.mirrors.begin_epoch(source, kept);
         self.commit_max = kept;
         let lost = self.ops.begin_epoch(kept);
-        self.coverage.hit(Mark::MajorityGivenUp);
-        self.coverage.hit_if(lost, Mark::AcknowledgedWriteGivenUp);
+        self.coverage.hit(Point::MajorityGivenUp);
+        self.coverage.hit_if(lost, Point::AcknowledgedWriteGivenUp);
 
         self.nothing_lost.begin_epoch(&self.ops, kept);
         self.read_freshness.begin_epoch(kept);
@@ -204,7 +204,7 @@ mod tests {
         let mut kit = settled(2);
         recover(&mut kit, 3, &[3]).unwrap();
         assert_eq!(kit.oracles.committed(), LogIndex(2));
-        assert!(kit.oracles.hits()[Mark::AcknowledgedWriteGivenUp as usize] > 0);
+        assert!(kit.oracles.hits()[Point::AcknowledgedWriteGivenUp as usize] > 0);
 
         // Another operation may be applied at index 3, although one was acknowledged there before
         // the recovery.

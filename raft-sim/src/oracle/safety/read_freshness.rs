@@ -337,7 +337,7 @@ mod tests {
     #[test]
     fn an_ignored_rule_does_not_hide_a_forbidden_step() {
         let release_unconfirmed_read = |ignored: &[Rule]| {
-            let mut kit = Kit::with(3, ALL, ignored).settle();
+            let mut kit = Kit::settled_without(3, ignored);
             kit.oracles = kit.oracles.with_step_rules();
             kit.oracles.demand_confirmed_reads();
 

@@ -63,8 +63,8 @@ pub(super) fn generate(
     if !rollout.can_roll_back {
         filter.without.push(AxisId::MixedVersions);
     }
-    let plan = swarm::extended_plan(ProfileId::Runtime, seed, &filter);
-    let mut schedule = swarm::extended_schedule(plan, seed, "runtime");
+    let plan = ProfileId::Runtime.plan(seed, &filter);
+    let mut schedule = swarm::schedule(plan, seed, "runtime");
     schedule.token = None;
     add_rollout(&mut schedule, rollout, &mut random);
 

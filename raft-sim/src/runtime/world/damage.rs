@@ -169,7 +169,7 @@ impl<A: Application> World<'_, A> {
     pub(super) fn corrupt_restored_copy(&mut self, word: u64) {
         let plan = &self.schedule.plan;
         if Theme::of(&plan.stratum) == Some(Theme::Corruption)
-            && plan.is_on(AxisId::Corruption)
+            && plan.has(AxisId::Corruption)
             && plan.voters >= 3
         {
             let host = word % u64::from(plan.voters);

@@ -81,8 +81,8 @@ const fn host_of(node: u64) -> usize {
 }
 
 impl<A: Application> World<'_, A> {
-    pub(super) fn count_fault(&mut self, axis: impl Into<AxisId>, is_applied: bool) {
-        let count = &mut self.stats.axes[axis.into() as usize];
+    pub(super) fn count_fault(&mut self, axis: AxisId, is_applied: bool) {
+        let count = &mut self.stats.axes[axis as usize];
         if is_applied {
             count.injected += 1;
         } else {
@@ -160,7 +160,7 @@ impl<A: Application> World<'_, A> {
             Fault::Operate { node, ref what } | Fault::Upkeep { node, ref what } => {
                 let host =
                     if node == Fault::TO_LEADER { self.leader() } else { Some(host_of(node)) };
-                (what.axis().into(), host.is_some_and(|host| self.on_operation(host, what, word)))
+                (what.axis(), host.is_some_and(|host| self.on_operation(host, what, word)))
             }
             Fault::Relevel { node, level, down_ns, .. } => (
                 AxisId::MixedVersions,

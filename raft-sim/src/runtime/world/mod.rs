@@ -221,8 +221,7 @@ fn create_hosts<'a, A: Application>(schedule: &'a Schedule, fates: &Fates) -> Ve
     hosts.push(Host::new("the operator".to_owned(), clock(nodes)));
 
     // With regions, every client needs a process of its own, because a server may be elsewhere.
-    let has_regions =
-        schedule.plan_extension().is_ok_and(|extension| !extension.regions.nodes.is_empty());
+    let has_regions = !plan.regions.nodes.is_empty();
     for client in 0..plan.work.clients {
         let mut ops: Vec<_> = schedule.ops.iter().filter(|op| op.client == client).collect();
         ops.sort_by_key(|op| op.number);
@@ -244,10 +243,9 @@ impl<'a, A: Application> World<'a, A> {
         let fates = Fates::new(schedule, options.materialise);
         let sizes = Sizes::of(schedule, &fates);
         let nodes = 1..=u64::from(schedule.plan.nodes());
-        let extension = schedule.plan_extension().unwrap_or_default();
         let hosts = create_hosts(schedule, &fates);
         let mut net = Net::new(fates.boot_seed(0, 0), sizes.link);
-        net.regions = regions::routes(&extension.regions, schedule, &hosts);
+        net.regions = regions::routes(&schedule.plan.regions, schedule, &hosts);
 
         Self {
             application,
@@ -259,7 +257,7 @@ impl<'a, A: Application> World<'a, A> {
             reporter: Reporter::new(LogIndex::ZERO),
             ledger: SharedLedger::new::<A::Machine>(options.trace),
             net,
-            until_heal: extension.until_heal,
+            until_heal: schedule.plan.until_heal,
             net_timer: None,
             cuts: BTreeMap::new(),
             hosts,
@@ -466,7 +464,7 @@ impl<'a, A: Application> World<'a, A> {
     fn take_stats(&mut self) -> RunStats {
         let mut stats = core::mem::replace(&mut self.stats, RunStats::empty());
         for (count, axis) in stats.axes.iter_mut().zip(AxisId::ALL) {
-            count.on = self.schedule.plan.is_on(*axis);
+            count.on = self.schedule.plan.has(*axis);
         }
         let drifting = self.schedule.drift_ppb.iter().filter(|ppb| **ppb != 0);
         stats.axes[AxisId::Drift as usize].injected += drifting.count() as u64;

@@ -60,13 +60,13 @@ pub(super) fn sample_terms(plan: &Plan, ops: &mut [ClientOp], random: &mut Strea
 
 #[cfg(test)]
 mod tests {
-    use crate::schedule::{axes::AxisChoice, plan::Axis, swarm};
+    use crate::schedule::{axes::AxisFilter, plan::AxisId, swarm};
 
     #[test]
     fn requests_have_priorities_and_deadlines_only_if_the_axis_is_on() {
-        let on = AxisChoice { only: vec![Axis::Admission], without: vec![] };
-        let off = AxisChoice { only: vec![], without: vec![Axis::Admission] };
-        let ops = |seed, choice: &AxisChoice| {
+        let on = AxisFilter { only: vec![AxisId::Admission], without: vec![] };
+        let off = AxisFilter { only: vec![], without: vec![AxisId::Admission] };
+        let ops = |seed, choice: &AxisFilter| {
             let plan = swarm::plan_with("default", seed, choice).unwrap();
             swarm::schedule(plan, seed, "x").ops
         };

@@ -10,7 +10,7 @@ use crate::{
         generate::{
             focus::Focus, harsh::override_node, injection::Injection, theme::Theme, timed::times,
         },
-        plan::{Axis, Plan},
+        plan::{AxisId, Plan},
         strike::{Moment, Oddity, Strike, Tuning},
     },
 };
@@ -68,16 +68,16 @@ impl Biases {
     }
 
     /// Returns the kinds of fault that must be enabled for these biases to have an effect.
-    pub(super) fn axes(self) -> impl Iterator<Item = Axis> {
+    pub(super) fn axes(self) -> impl Iterator<Item = AxisId> {
         let needs = [
-            (self.lagging, Axis::Snapshots),
-            (self.lagging, Axis::Partition),
-            (self.witnesses, Axis::ConditionalChanges),
-            (self.restarts, Axis::Crash),
-            (self.zero_priorities, Axis::Leadership),
-            (self.admission, Axis::Admission),
-            (self.disk_replacements, Axis::Founding),
-            (self.disk_replacements, Axis::Replace),
+            (self.lagging, AxisId::Snapshots),
+            (self.lagging, AxisId::Partition),
+            (self.witnesses, AxisId::ConditionalChanges),
+            (self.restarts, AxisId::Crash),
+            (self.zero_priorities, AxisId::Leadership),
+            (self.admission, AxisId::Admission),
+            (self.disk_replacements, AxisId::Founding),
+            (self.disk_replacements, AxisId::Replace),
         ];
         needs.into_iter().filter_map(|(is_biased, axis)| is_biased.then_some(axis))
     }
@@ -115,10 +115,10 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<Injection> {
     let nodes = 1..=u64::from(plan.nodes());
     let mut faults: Vec<_> = nodes.map(|node| override_node(node, how)).collect();
 
-    if biases.witnesses && plan.has(Axis::ConditionalChanges) {
+    if biases.witnesses && plan.has(AxisId::ConditionalChanges) {
         faults.extend(witness_changes(plan, &mut random));
     }
-    if biases.zero_priorities && plan.has(Axis::Leadership) {
+    if biases.zero_priorities && plan.has(AxisId::Leadership) {
         faults.extend(priority_changes(plan, &mut random));
     }
     faults
@@ -134,7 +134,7 @@ fn sample_tuning(plan: &Plan, biases: Biases, seed: u64, random: &mut Stream) ->
         retained_entries: if lagging { retained } else { 0 },
         lagging_entries: random.log_uniform(2, 64),
         ready_lag: if random.one_in(1, 2) { random.log_uniform(8, 64) } else { 0 },
-        term_runs: if few_terms && plan.has(Axis::Snapshots) { terms } else { 0 },
+        term_runs: if few_terms && plan.has(AxisId::Snapshots) { terms } else { 0 },
         impatient: random.one_in(1, 8) && is_quick(plan),
         labels_all: true,
     }

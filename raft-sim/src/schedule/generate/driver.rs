@@ -135,12 +135,12 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::schedule::{axes::AxisChoice, plan::Axis, swarm};
+    use crate::schedule::{axes::AxisFilter, plan::AxisId, swarm};
 
     #[test]
     fn every_full_store_and_disabled_node_recovers() {
-        let only = vec![Axis::StorePressure, Axis::Disable];
-        let choice = AxisChoice { only, without: vec![] };
+        let only = vec![AxisId::StorePressure, AxisId::Disable];
+        let choice = AxisFilter { only, without: vec![] };
 
         for seed in 0..100 {
             let plan = swarm::plan_with("default", seed, &choice).unwrap();

@@ -5,7 +5,7 @@ use crate::{
     random::stream::{Purpose, Stream},
     schedule::{
         Fault, Operation,
-        plan::{Axis, Plan},
+        plan::{AxisId, Plan},
         strike::{Hanging, Moment, Strike},
     },
     units::Ns,
@@ -61,7 +61,7 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<Injection> {
 
 impl Script<'_> {
     /// Adds `fault`, unless the plan has switched its kind off.
-    fn add(&mut self, axis: Axis, fault: Fault) {
+    fn add(&mut self, axis: AxisId, fault: Fault) {
         if self.plan.has(axis) {
             self.faults.push(Injection::new(self.now, fault));
         }
@@ -106,7 +106,7 @@ impl Script<'_> {
     fn partition(&mut self, shape: &str, links: Vec<(u64, u64)>, for_ns: Ns) {
         let drop_inflight = self.random.one_in(1, 2);
         let shape = shape.to_owned();
-        self.add(Axis::Partition, Fault::Cut { shape, links, for_ns, drop_inflight });
+        self.add(AxisId::Partition, Fault::Cut { shape, links, for_ns, drop_inflight });
     }
 
     /// Lets one of the `strikes` hit the next node that reaches `moment`.
@@ -114,11 +114,11 @@ impl Script<'_> {
         let strike = self.one_of(strikes);
         let after_outputs = self.one_of(&[1, 2, 3, Fault::AFTER_STEP, Fault::AFTER_STEP]);
         let axis = match strike {
-            Strike::Kill => Axis::Crash,
-            Strike::PowerLoss => Axis::PowerLoss,
-            Strike::PowerLossOfAll => Axis::ClusterPowerLoss,
-            Strike::OldMessages => Axis::Duplicate,
-            Strike::CutOff | Strike::Rush => Axis::Partition,
+            Strike::Kill => AxisId::Crash,
+            Strike::PowerLoss => AxisId::PowerLoss,
+            Strike::PowerLossOfAll => AxisId::ClusterPowerLoss,
+            Strike::OldMessages => AxisId::Duplicate,
+            Strike::CutOff | Strike::Rush => AxisId::Partition,
         };
         let node = Fault::ANY_NODE;
         self.add(axis, Fault::AtMoment { moment, node, after_outputs, strike, for_ns });
@@ -177,7 +177,7 @@ fn lost_successor(script: &mut Script<'_>) {
 fn new_timeouts(script: &mut Script<'_>) {
     let election_percent = script.one_of(&[60, 100, 200]);
     let what = Operation::Settings { election_percent, lease: script.plan.knobs.lease };
-    script.add(Axis::Leadership, Fault::Operate { node: Fault::TO_LEADER, what });
+    script.add(AxisId::Leadership, Fault::Operate { node: Fault::TO_LEADER, what });
 }
 
 /// A member falls behind, and it or its leader fails while it receives or installs a snapshot.
@@ -224,14 +224,14 @@ fn stuck_learner(script: &mut Script<'_>) {
     let for_ns = script.tenths(200, 1_000);
     script.ask_leader(Operation::AddLearner { member, witness: false });
     script.wait(1, 20);
-    script.add(Axis::Snapshots, Fault::Hang { node: member, what: Hanging::Disk, for_ns });
+    script.add(AxisId::Snapshots, Fault::Hang { node: member, what: Hanging::Disk, for_ns });
 }
 
 fn restart_before_snapshot(script: &mut Script<'_>) {
     let node = script.any_node();
-    script.add(Axis::Crash, Fault::Kill { node, down_ns: 0, again_after_ns: 0 });
+    script.add(AxisId::Crash, Fault::Kill { node, down_ns: 0, again_after_ns: 0 });
     script.wait(1, 10);
-    script.add(Axis::SnapshotPolicy, Fault::Operate { node, what: Operation::TakeSnapshot });
+    script.add(AxisId::SnapshotPolicy, Fault::Operate { node, what: Operation::TakeSnapshot });
 }
 
 /// A leader fails with a change that few others have, and its successor is asked for another.
@@ -256,7 +256,7 @@ fn quick_return(script: &mut Script<'_>) {
     script.wait(5, 30);
 
     if script.plan.is_harsh() && script.random.one_in(1, 2) {
-        script.add(Axis::Replace, Fault::LoseDisk { node: member });
+        script.add(AxisId::Replace, Fault::LoseDisk { node: member });
     }
     script.strike(Moment::OperationAccepted, &[Strike::OldMessages], 0);
     script.ask_leader(Operation::AddVoter { member, witness: false, life: 0 });
@@ -265,13 +265,13 @@ fn quick_return(script: &mut Script<'_>) {
 /// A member that has just replaced its disk leads while the next one does.
 fn two_new_disks(script: &mut Script<'_>) {
     let first = script.any_voter();
-    script.add(Axis::Replace, Fault::LoseDisk { node: first });
+    script.add(AxisId::Replace, Fault::LoseDisk { node: first });
     script.wait(40, 120);
     script.ask_leader(Operation::Transfer { to: first, replace: false });
     script.wait(5, 20);
 
     let second = script.any_voter();
-    script.add(Axis::Replace, Fault::LoseDisk { node: second });
+    script.add(AxisId::Replace, Fault::LoseDisk { node: second });
 }
 
 /// A new member is promoted before it has caught up, and an old voter leaves. Sometimes the new member's
@@ -283,7 +283,7 @@ fn hasty_promotion(script: &mut Script<'_>) {
 
     if script.plan.is_harsh() && script.random.one_in(1, 2) {
         let for_ns = script.tenths(30, 100);
-        script.add(Axis::Membership, Fault::Hang { node: member, what: Hanging::Disk, for_ns });
+        script.add(AxisId::Membership, Fault::Hang { node: member, what: Hanging::Disk, for_ns });
     }
     script.ask_leader(Operation::PromoteNow { member });
     script.wait(3, 15);
@@ -322,7 +322,7 @@ fn hanging_witness(script: &mut Script<'_>) {
     script.wait(10, 30);
 
     let for_ns = script.tenths(20, 80);
-    script.add(Axis::Membership, Fault::Hang { node: member, what: Hanging::Disk, for_ns });
+    script.add(AxisId::Membership, Fault::Hang { node: member, what: Hanging::Disk, for_ns });
     script.ask_leader(Operation::Demote { member });
     script.wait(5, 15);
     script.ask_leader(Operation::AddVoter { member, witness: false, life: 0 });

@@ -12,7 +12,7 @@ use crate::{
             injection::Injection, partition::isolate, swarm::BROAD_STRATUM, theme::Theme,
             timed::times,
         },
-        plan::{Axis, Plan},
+        plan::{AxisId, Plan},
         strike::{Hanging, Moment, Strike},
     },
     units::Ns,
@@ -57,16 +57,17 @@ impl Focus {
     }
 
     /// Drops most of the fault kinds in `axes` at random, and adds those that this scenario needs.
-    pub(super) fn narrow(self, axes: &mut Vec<Axis>, random: &mut Stream) {
-        axes.retain(|axis| random.one_in(1, 5) && !axis.excludes(Axis::Membership));
+    pub(super) fn narrow(self, axes: &mut Vec<AxisId>, random: &mut Stream) {
+        axes.retain(|axis| random.one_in(1, 5) && !axis.excludes(AxisId::Membership));
         axes.extend(match self {
             Self::UnhealthyMember => {
-                &[Axis::Snapshots, Axis::SnapshotPolicy, Axis::Membership, Axis::Partition][..]
+                &[AxisId::Snapshots, AxisId::SnapshotPolicy, AxisId::Membership, AxisId::Partition]
+                    [..]
             }
-            Self::BulkWrites => &[Axis::Admission, Axis::Delay],
-            Self::HastyReplacement => &[Axis::Membership, Axis::Leadership, Axis::Delay],
+            Self::BulkWrites => &[AxisId::Admission, AxisId::Delay],
+            Self::HastyReplacement => &[AxisId::Membership, AxisId::Leadership, AxisId::Delay],
             Self::Succession => {
-                &[Axis::ConditionalChanges, Axis::Leadership, Axis::Partition, Axis::Delay]
+                &[AxisId::ConditionalChanges, AxisId::Leadership, AxisId::Partition, AxisId::Delay]
             }
         });
     }
@@ -123,9 +124,9 @@ impl Focus {
     /// Generates the faults of this scenario, omitting those of a kind that `plan` disables.
     pub(super) fn faults(self, plan: &Plan, random: &mut Stream) -> Vec<Injection> {
         let episode: Episode = match self {
-            Self::UnhealthyMember if plan.has(Axis::Snapshots) => unhealthy_member,
-            Self::HastyReplacement if plan.has(Axis::Membership) => replacement,
-            Self::Succession if plan.has(Axis::ConditionalChanges) => leader_handover,
+            Self::UnhealthyMember if plan.has(AxisId::Snapshots) => unhealthy_member,
+            Self::HastyReplacement if plan.has(AxisId::Membership) => replacement,
+            Self::Succession if plan.has(AxisId::ConditionalChanges) => leader_handover,
             _ => return Vec::new(),
         };
 
@@ -137,8 +138,10 @@ impl Focus {
         }
 
         faults.retain(|injection: &Injection| match &injection.fault {
-            Fault::Cut { .. } => plan.has(Axis::Partition),
-            Fault::Operate { what, .. } if what.axis() == Axis::Membership => plan.members_change(),
+            Fault::Cut { .. } => plan.has(AxisId::Partition),
+            Fault::Operate { what, .. } if what.axis() == AxisId::Membership => {
+                plan.members_change()
+            }
             Fault::Operate { what, .. } => plan.has(what.axis()),
             _ => true,
         });
@@ -147,7 +150,7 @@ impl Focus {
 
     /// Makes every write low-priority in the bulk scenario.
     pub(super) fn set_terms(self, plan: &Plan, ops: &mut [ClientOp]) {
-        if self == Self::BulkWrites && plan.has(Axis::Admission) {
+        if self == Self::BulkWrites && plan.has(AxisId::Admission) {
             ops.iter_mut().for_each(|op| op.with.low = !op.call.is_read());
         }
     }
@@ -255,7 +258,7 @@ fn leader_handover(plan: &Plan, at: Ns, random: &mut Stream) -> Vec<Injection> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::schedule::{axes::AxisChoice, swarm};
+    use crate::schedule::{axes::AxisFilter, swarm};
 
     /// Returns the seeds whose `harsh` plan has a focus.
     fn focused_seeds() -> impl Iterator<Item = u64> {
@@ -280,8 +283,8 @@ mod tests {
     #[test]
     fn a_focused_schedule_stays_valid_without_an_axis() {
         for seed in focused_seeds() {
-            for axis in [Axis::Membership, Axis::Snapshots, Axis::Admission, Axis::Delay] {
-                let choice = AxisChoice { only: Vec::new(), without: vec![axis] };
+            for axis in [AxisId::Membership, AxisId::Snapshots, AxisId::Admission, AxisId::Delay] {
+                let choice = AxisFilter { only: Vec::new(), without: vec![axis] };
                 let plan = swarm::plan_with("harsh", seed, &choice).unwrap();
                 assert_eq!(swarm::schedule(plan, seed, "core").check(), Ok(()), "seed {seed}");
             }
@@ -291,7 +294,7 @@ mod tests {
     #[test]
     fn a_focus_omits_the_faults_of_disabled_axes() {
         for seed in focused_seeds() {
-            let choice = AxisChoice { only: vec![Axis::Snapshots], without: Vec::new() };
+            let choice = AxisFilter { only: vec![AxisId::Snapshots], without: Vec::new() };
             let plan = swarm::plan_with("harsh", seed, &choice).unwrap();
             for timed in swarm::schedule(plan, seed, "core").faults {
                 assert!(!matches!(timed.fault, Fault::Cut { .. } | Fault::Operate { .. }));

@@ -15,7 +15,7 @@ use crate::{
             theme::Theme,
             timed::times,
         },
-        plan::{Axis, Plan},
+        plan::{AxisId, Plan},
         strike::{Demand, Hanging, LogBytes, Moment, Oddity, Strike},
         swarm::ProfileId,
     },
@@ -135,7 +135,7 @@ pub(super) fn adjust_plan(plan: &mut Plan, seed: u64) {
 fn chunks(plan: &Plan, seed: u64) -> Option<Injection> {
     let mut random = Stream::new(seed, Purpose::CHUNKS);
     let is_chunked = random.one_in(1, 4) || plan.focus(seed) == Some(Focus::UnhealthyMember);
-    if !is_chunked || !plan.has(Axis::Snapshots) {
+    if !is_chunked || !plan.has(AxisId::Snapshots) {
         return None;
     }
 
@@ -149,7 +149,7 @@ fn chunks(plan: &Plan, seed: u64) -> Option<Injection> {
 /// snapshot installation fail on every node.
 fn failed_installs(plan: &Plan, seed: u64) -> Vec<Injection> {
     let tenths = plan.emphasis(&[Theme::Snapshots, Theme::Witnesses]);
-    if !plan.has(Axis::Snapshots) || !Stream::new(seed, Purpose::INSTALLS).one_in(tenths, 10) {
+    if !plan.has(AxisId::Snapshots) || !Stream::new(seed, Purpose::INSTALLS).one_in(tenths, 10) {
         return Vec::new();
     }
 
@@ -161,7 +161,7 @@ fn failed_installs(plan: &Plan, seed: u64) -> Vec<Injection> {
 /// entries.
 fn log_bytes(plan: &Plan, seed: u64) -> Vec<Injection> {
     let LogSizing { is_limited, has_large_entries, mut random } = LogSizing::sample(plan, seed);
-    if !is_limited || !plan.has(Axis::Snapshots) {
+    if !is_limited || !plan.has(AxisId::Snapshots) {
         return Vec::new();
     }
 

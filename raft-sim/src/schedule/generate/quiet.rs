@@ -74,6 +74,9 @@ pub(crate) fn plan(election_ns: Ns) -> Plan {
         policy: Default::default(),
         conditions: Default::default(),
         founding: Default::default(),
+        regions: Default::default(),
+        until_heal: false,
+        reads_at_leader: false,
     }
 }
 

@@ -5,21 +5,21 @@ use crate::{
     schedule::{
         Fault, Incident,
         generate::{injection::Injection, theme::Theme, timed::times},
-        plan::{Axis, AxisId, Plan},
+        plan::{AxisId, Plan},
         strike::{Moment, Strike},
     },
 };
 
 /// The kinds of fault that a byte stream or a server hides, or for which the runtime has no
 /// interface.
-const INAPPLICABLE: [Axis; 7] = [
-    Axis::Loss,
-    Axis::Duplicate,
-    Axis::Hold,
-    Axis::DiskReorder,
-    Axis::Unreachable,
-    Axis::Recovery,
-    Axis::Founding,
+const INAPPLICABLE: [AxisId; 7] = [
+    AxisId::Loss,
+    AxisId::Duplicate,
+    AxisId::Hold,
+    AxisId::DiskReorder,
+    AxisId::Unreachable,
+    AxisId::Recovery,
+    AxisId::Founding,
 ];
 
 /// Each incident, the percentage of runs that have it, and its shortest mean interval in election
@@ -62,9 +62,9 @@ const LATER_INCIDENTS: [(Incident, u64, u64); 1] = [(Incident::CorruptEntries, 4
 
 /// Drops the kinds of fault that do not apply to the runtime, and makes snapshots, full stores and
 /// mixed versions more frequent.
-pub(super) fn adjust_axes(axes: &mut Vec<Axis>, has_named_groups: bool, seed: u64) {
+pub(super) fn adjust_axes(axes: &mut Vec<AxisId>, has_named_groups: bool, seed: u64) {
     let mut random = Stream::new(seed, Purpose::RUNTIME_AXES);
-    let frequent = [(Axis::Snapshots, 6), (Axis::StorePressure, 1), (Axis::MixedVersions, 1)];
+    let frequent = [(AxisId::Snapshots, 6), (AxisId::StorePressure, 1), (AxisId::MixedVersions, 1)];
     for (axis, eighths) in frequent {
         if random.one_in(eighths, 8) {
             axes.push(axis);
@@ -74,7 +74,7 @@ pub(super) fn adjust_axes(axes: &mut Vec<Axis>, has_named_groups: bool, seed: u6
     axes.retain(|axis| !INAPPLICABLE.contains(axis));
     if has_named_groups {
         // The named groups need all hosts, and have only one version of their state machine.
-        let fixed = [Axis::Membership, Axis::ConditionalChanges, Axis::MixedVersions];
+        let fixed = [AxisId::Membership, AxisId::ConditionalChanges, AxisId::MixedVersions];
         axes.retain(|axis| !fixed.contains(axis));
     }
 }
@@ -89,7 +89,7 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<Injection> {
 
     for (number, &(what, percent, gap)) in (Purpose::INCIDENTS.0..).zip(incidents) {
         let is_focused = FOCUSED_INCIDENTS.iter().any(|(focused, ..)| *focused == what);
-        if !plan.is_on(what.axis()) || is_focused && theme.is_none() {
+        if !plan.has(what.axis()) || is_focused && theme.is_none() {
             continue;
         }
 

@@ -5,7 +5,7 @@
 //! Every parameter is sampled whether or not its axis is enabled, so forcing an axis on or off does
 //! not shift the other random values. The ranges are listed in `docs/reference/plans.md`.
 
-pub use super::profile::{PROFILES, Profile, ProfileId, UnknownProfile, profile};
+pub use super::profile::{ProfileId, UnknownProfile};
 use crate::{
     random::{
         sample,
@@ -14,7 +14,7 @@ use crate::{
     },
     schedule::{
         Schedule,
-        axes::{AxisChoice, AxisFilter, ids_of},
+        axes::AxisFilter,
         generate::{
             admission,
             biases::{self, Biases},
@@ -25,9 +25,10 @@ use crate::{
             timed,
         },
         plan::{
-            Axis, DiskPlan, ExtendedPlan, Knobs, NetPlan, OperatePlan, Plan, PlanExtension,
-            PoisonPlan, RecoveryPlan, ReplacePlan, SnapshotPlan, TimedPlan, VersionPlan, WorkPlan,
+            AxisId, DiskPlan, Knobs, NetPlan, OperatePlan, Plan, PoisonPlan, RecoveryPlan,
+            ReplacePlan, SnapshotPlan, TimedPlan, VersionPlan, WorkPlan,
         },
+        regions::Regions,
     },
     units::{Chance, Ns},
 };
@@ -43,40 +44,30 @@ const MS: Ns = 1_000_000;
 /// # Errors
 /// Returns [`UnknownProfile`] if there is no such profile.
 pub fn plan(profile: &str, seed: u64) -> Result<Plan, UnknownProfile> {
-    plan_with(profile, seed, &AxisChoice::default())
+    plan_with(profile, seed, &AxisFilter::default())
 }
 
-/// Generates a plan like [`plan`], with the axes in `choice` forced on or off. An axis that is
+/// Generates a plan like [`plan`], with the axes in `filter` forced on or off. An axis that is
 /// forced on has the intensity that the seed sampled for it.
 ///
 /// # Errors
 /// Returns [`UnknownProfile`] if there is no profile called `name`.
-pub fn plan_with(name: &str, seed: u64, choice: &AxisChoice) -> Result<Plan, UnknownProfile> {
-    Ok(extended_plan(name.parse()?, seed, &choice.into()).base)
+pub fn plan_with(name: &str, seed: u64, filter: &AxisFilter) -> Result<Plan, UnknownProfile> {
+    Ok(ProfileId::plan(name.parse()?, seed, filter))
 }
 
-/// Generates all settings of the run of `seed` under the profile `id`, with the kinds of fault in
-/// `filter` forced on or off.
-#[must_use]
-pub fn extended_plan(id: ProfileId, seed: u64, filter: &AxisFilter) -> ExtendedPlan {
-    let SampledPlan { plan: base, axes } = sample_base_plan(id, seed);
-    let theme_axes = Theme::of(&base.stratum).map_or(&[][..], |theme| theme.added_axes(seed));
-    let selected = [&ids_of(&axes), id.added_axes(), theme_axes].concat();
+impl ProfileId {
+    /// Generates the plan for `seed` under this profile, like [`plan_with`].
+    #[must_use]
+    pub fn plan(self, seed: u64, filter: &AxisFilter) -> Plan {
+        let SampledPlan { mut plan, axes } = sample_plan(self, seed);
+        let theme = Theme::of(&plan.stratum);
+        let theme_axes = theme.map_or(&[][..], |theme| theme.added_axes(seed));
+        let selected = [&axes, self.added_axes(), theme_axes].concat();
 
-    let mut plan = ExtendedPlan { base, extension: sample_extension(seed) };
-    plan.extension.until_heal = Theme::of(&plan.base.stratum) == Some(Theme::Idle);
-    plan.keep_only(&filter.apply(&selected));
-    plan
-}
-
-/// Generates the settings that [`Plan`] has no field for, as if every kind of fault were enabled.
-/// Each setting uses its own random stream.
-#[cfg_attr(not(test), expect(unused_variables, reason = "only the tests have such a setting yet"))]
-fn sample_extension(seed: u64) -> PlanExtension {
-    PlanExtension {
-        #[cfg(test)]
-        example: Stream::new(seed, Purpose(u64::MAX)).between(1, 9),
-        ..PlanExtension::default()
+        plan.until_heal = theme == Some(Theme::Idle);
+        plan.keep_only(&filter.apply(&selected));
+        plan
     }
 }
 
@@ -85,13 +76,13 @@ struct SampledPlan {
     /// The settings, sampled as if every kind of fault were enabled.
     plan: Plan,
     /// The kinds of fault that the seed selects.
-    axes: Vec<Axis>,
+    axes: Vec<AxisId>,
 }
 
 /// Samples a broad plan, and adjusts it for the theme, biases and focus of the run.
-fn sample_base_plan(id: ProfileId, seed: u64) -> SampledPlan {
+fn sample_plan(id: ProfileId, seed: u64) -> SampledPlan {
     let mut random = Stream::new(seed, Purpose::PLAN);
-    let Stratum { name: stratum, mut axes } = Stratum::sample(&mut random, id.profile().calm);
+    let Stratum { name: stratum, mut axes } = Stratum::sample(&mut random, id == ProfileId::Calm);
     let SampledPlan { mut plan, axes: rare } = sample_broad_plan(id, stratum, seed, &mut random);
     match stratum {
         "calm" => {}
@@ -127,7 +118,7 @@ fn sample_base_plan(id: ProfileId, seed: u64) -> SampledPlan {
 
 /// Samples every size and rate, and returns them with the rare axes that `seed` selects.
 fn sample_broad_plan(id: ProfileId, stratum: &str, seed: u64, random: &mut Stream) -> SampledPlan {
-    let profile = id.profile();
+    let length = id.length();
     let voters = sample_voters(random, id.is_harsh());
     let election_ns = random.log_uniform(100 * MS, 300 * MS);
     let mut knobs = sample_knobs(random, election_ns);
@@ -138,29 +129,28 @@ fn sample_broad_plan(id: ProfileId, stratum: &str, seed: u64, random: &mut Strea
     let net = sample_net(random, election_ns);
     let disk = sample_disk(random, election_ns, voters);
     let timed = sample_timed(random, election_ns);
-    let chaos_ns =
-        election_ns * random.between(profile.chaos_elections / 2, profile.chaos_elections);
+    let chaos_ns = election_ns * random.between(length.chaos_elections / 2, length.chaos_elections);
 
-    // The rare axes use two streams: one for those before `Axis::Admission`, and one for the rest.
+    // The rare axes use two streams: one for those before `AxisId::Admission`, and one for the rest.
     let first_rare = &mut Stream::new(seed, Purpose::RARE);
     let second_rare = &mut Stream::new(seed, Purpose::AMOUNTS);
     let axes = sample_rare_axes(first_rare, second_rare);
 
     // The order of the fields is that of the samples, on which every seed token depends.
     let plan = Plan {
-        profile: profile.name.to_owned(),
+        profile: id.name().to_owned(),
         voters,
         stratum: stratum.to_owned(),
         axes: Vec::new(),
         chaos_ns,
-        events_max: profile.events_max,
+        events_max: length.events_max,
         heal_quorum_only: random.one_in(1, 2),
         chaos_from_start: random.one_in(1, 2),
         knobs,
         net,
         disk,
         timed,
-        work: sample_work(random, profile.ops, election_ns, chaos_ns),
+        work: sample_work(random, length.ops, election_ns, chaos_ns),
         snapshots: sample_snapshots(random),
         operate: sample_operate(random, election_ns, voters),
         versions: sample_versions(first_rare, election_ns, voters),
@@ -178,16 +168,19 @@ fn sample_broad_plan(id: ProfileId, stratum: &str, seed: u64, random: &mut Strea
         policy: driver::sample_policy(second_rare, election_ns),
         conditions: operate::sample_conditions(second_rare, election_ns),
         founding: operate::sample_founding(second_rare, election_ns),
+        regions: Regions::default(),
+        until_heal: false,
+        reads_at_leader: false,
     };
     SampledPlan { plan, axes }
 }
 
 /// Drops each axis that another one excludes. Harsh profiles allow disk replacement together with
 /// membership changes.
-fn drop_incompatible_axes(axes: &mut Vec<Axis>, is_harsh: bool) {
+fn drop_incompatible_axes(axes: &mut Vec<AxisId>, is_harsh: bool) {
     let mut excluding = axes.clone();
     if is_harsh {
-        excluding.retain(|axis| *axis != Axis::Replace);
+        excluding.retain(|axis| *axis != AxisId::Replace);
     }
     axes.retain(|axis| !excluding.iter().any(|other| other.excludes(*axis)));
 }
@@ -202,13 +195,6 @@ pub(crate) fn has_named_groups(profile: ProfileId, stratum: &str) -> bool {
 /// in the schedule.
 #[must_use]
 pub fn schedule(plan: Plan, seed: u64, system: &str) -> Schedule {
-    extended_schedule(plan.into(), seed, system)
-}
-
-/// Generates the client operations and faults of `plan` from `seed`, for the system named `system`.
-#[must_use]
-pub fn extended_schedule(plan: ExtendedPlan, seed: u64, system: &str) -> Schedule {
-    let ExtendedPlan { base: plan, extension } = plan;
     let key = Stream::new(seed, Purpose::KEY).run_key();
     let core = timed::sample_healed_nodes(&plan, &mut Stream::new(seed, Purpose::HEAL));
     let drift_ppb = timed::sample_drift(&plan, &mut Stream::new(seed, Purpose::DRIFT));
@@ -221,7 +207,7 @@ pub fn extended_schedule(plan: ExtendedPlan, seed: u64, system: &str) -> Schedul
         focus.set_terms(&plan, &mut ops);
     }
 
-    let mut schedule = Schedule {
+    Schedule {
         version: Schedule::VERSION,
         system: system.to_owned(),
         token: Some(SeedToken { profile: plan.profile.clone(), seed }.to_string()),
@@ -233,26 +219,26 @@ pub fn extended_schedule(plan: ExtendedPlan, seed: u64, system: &str) -> Schedul
         ops,
         faults,
         exceptions: Vec::new(),
+        script: None,
         unknown: raft_json::Map::new(),
         kept: crate::schedule::keep::Kept::default(),
+        dropped: Vec::new(),
         plan,
-    };
-    schedule.set_plan_extension(&extension);
-    schedule
+    }
 }
 
 /// Whether a run has none, one, all or a random subset of the common kinds of fault.
 struct Stratum {
     /// The name that is stored in the plan.
     name: &'static str,
-    axes: Vec<Axis>,
+    axes: Vec<AxisId>,
 }
 
 impl Stratum {
     /// Samples a stratum. Always consumes the same number of random words.
     fn sample(random: &mut Stream, is_calm_profile: bool) -> Self {
         let kind = random.weighted(&[1, 2, 1, 12]);
-        let common = Axis::common();
+        let common = AxisId::common();
         let single = random.below(common.len() as u64) as usize;
         let subset_mask = random.word();
 
@@ -271,12 +257,12 @@ impl Stratum {
 
 /// Samples the rare axes of a plan. Consumes 16 words from each stream, so that adding an axis does
 /// not shift other values. The axes from `admission` onwards use the `second` stream.
-fn sample_rare_axes(first: &mut Stream, second: &mut Stream) -> Vec<Axis> {
+fn sample_rare_axes(first: &mut Stream, second: &mut Stream) -> Vec<AxisId> {
     let first_words: [u64; 16] = core::array::from_fn(|_| first.word());
     let second_words: [u64; 16] = core::array::from_fn(|_| second.word());
-    let rare = Axis::ALL.iter().filter_map(|axis| Some((*axis, axis.rare()?)));
+    let rare = AxisId::ALL.iter().filter_map(|axis| Some((*axis, axis.rare()?)));
     let (first_axes, second_axes): (Vec<_>, Vec<_>) =
-        rare.partition(|(axis, _)| *axis < Axis::Admission);
+        rare.partition(|(axis, _)| *axis < AxisId::Admission);
     let first_trials = first_axes.into_iter().zip(first_words);
     let second_trials = second_axes.into_iter().zip(second_words);
 
@@ -289,9 +275,9 @@ fn sample_rare_axes(first: &mut Stream, second: &mut Stream) -> Vec<Axis> {
 
     // The main feature that the older protocol version lacks is skipping an entry, so often add
     // commands that no state machine can apply, which require a skip.
-    let adds_poison = selected.contains(&Axis::MixedVersions) && (first_words[15] & 1) == 0;
-    if adds_poison && !selected.contains(&Axis::Poison) {
-        selected.push(Axis::Poison);
+    let adds_poison = selected.contains(&AxisId::MixedVersions) && (first_words[15] & 1) == 0;
+    if adds_poison && !selected.contains(&AxisId::Poison) {
+        selected.push(AxisId::Poison);
     }
     selected
 }
@@ -465,23 +451,23 @@ mod tests {
         assert!((1580..1790).contains(&count(&|plan| plan.voters == 3)));
         assert!((1100..1300).contains(&count(&|plan| plan.voters == 5)));
 
-        for axis in Axis::common() {
+        for axis in AxisId::common() {
             let on = count(&|plan| plan.has(*axis));
             // Plans with `replace` or `recovery` exclude membership changes.
-            let fewest = if *axis == Axis::Membership { 1550 } else { 1700 };
+            let fewest = if *axis == AxisId::Membership { 1550 } else { 1700 };
             assert!((fewest..2050).contains(&on), "{} is on in {on} of 4000", axis.name());
         }
 
-        for axis in [Axis::Replace, Axis::Recovery] {
+        for axis in [AxisId::Replace, AxisId::Recovery] {
             let on = count(&|plan| plan.has(axis));
             assert!((80..160).contains(&on), "{} is on in {on} of 4000", axis.name());
         }
-        for axis in [Axis::MixedVersions, Axis::Poison] {
+        for axis in [AxisId::MixedVersions, AxisId::Poison] {
             let on = count(&|plan| plan.has(axis));
-            let more = if axis == Axis::Poison { 100 } else { 0 };
+            let more = if axis == AxisId::Poison { 100 } else { 0 };
             assert!((190..300).contains(&(on - more)), "{} is on in {on} of 4000", axis.name());
         }
-        for axis in Axis::ALL.iter().skip_while(|axis| **axis != Axis::Admission) {
+        for axis in AxisId::OF_NODES.iter().skip_while(|axis| **axis != AxisId::Admission) {
             let on = count(&|plan| plan.has(*axis));
             let one_in = axis.rare().unwrap() as usize;
             // A rare kind of fault never appears in a fault-free (`calm`) run, and a `single-axis`
@@ -497,11 +483,11 @@ mod tests {
 
     #[test]
     fn plans_are_functions_of_the_seed() {
-        for profile in PROFILES {
+        for profile in ProfileId::ALL {
             for seed in 0..50 {
-                let a = plan(profile.name, seed).unwrap();
-                assert_eq!(a, plan(profile.name, seed).unwrap());
-                assert!(!profile.calm || a.axes.is_empty());
+                let a = plan(profile.name(), seed).unwrap();
+                assert_eq!(a, plan(profile.name(), seed).unwrap());
+                assert!(*profile != ProfileId::Calm || a.axes.is_empty());
                 assert_eq!(schedule(a.clone(), seed, "x"), schedule(a, seed, "x"));
             }
         }

@@ -7,7 +7,7 @@
 use super::{profile::ProfileId, swarm::BROAD_STRATUM};
 use crate::{
     random::stream::{Purpose, Stream},
-    schedule::plan::{Axis, AxisId, Plan},
+    schedule::plan::{AxisId, Plan},
     units::{Chance, Ns},
 };
 
@@ -102,9 +102,9 @@ impl Theme {
 
     /// Samples the kinds of fault: those that the theme needs, about half of those that go well with
     /// it, and a few others.
-    pub(super) fn axes(self, random: &mut Stream) -> Vec<Axis> {
-        use Axis::*;
-        let (needed, related): (&[Axis], &[Axis]) = match self {
+    pub(super) fn axes(self, random: &mut Stream) -> Vec<AxisId> {
+        use AxisId::*;
+        let (needed, related): (&[AxisId], &[AxisId]) = match self {
             Self::Elections => {
                 (&[Partition, Delay, Duplicate], &[Crash, PowerLoss, Hold, DiskLatency, Loss])
             }
@@ -135,14 +135,14 @@ impl Theme {
             Self::Recovery => (&[Recovery, Partition, Delay], &[Crash, Snapshots, DiskLatency]),
         };
 
-        let is_on = |axis: &Axis| match axis.rare() {
+        let is_on = |axis: &AxisId| match axis.rare() {
             _ if needed.contains(axis) => true,
             _ if related.contains(axis) => random.one_in(1, 2),
             Some(_) if self == Self::Limits => random.one_in(1, 4),
             Some(_) => random.one_in(1, 32),
             None => random.one_in(1, 8),
         };
-        Axis::ALL.iter().copied().filter(is_on).collect()
+        AxisId::OF_NODES.iter().copied().filter(is_on).collect()
     }
 
     /// Returns the kinds of fault of the runtime that this theme adds to those of its profile.

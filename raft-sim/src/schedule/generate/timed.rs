@@ -398,7 +398,7 @@ mod tests {
 
     use super::*;
     use crate::schedule::{
-        plan::Axis,
+        plan::AxisId,
         swarm::{plan, schedule},
     };
 
@@ -416,36 +416,38 @@ mod tests {
                 assert!(fault.at_ns < schedule.heal_at_ns + 100 * plan.knobs.election_ns);
                 match &fault.fault {
                     Fault::Cut { for_ns, .. } => {
-                        assert!(plan.has(Axis::Partition) && node_count > 1 && *for_ns > 0);
+                        assert!(plan.has(AxisId::Partition) && node_count > 1 && *for_ns > 0);
                     }
                     Fault::Clog { from, to, .. } => {
-                        assert!(plan.has(Axis::Clog) && from != to);
+                        assert!(plan.has(AxisId::Clog) && from != to);
                         assert!(*from <= node_count && (1..=node_count).contains(to));
                     }
                     Fault::Kill { node, .. } => {
-                        assert!(plan.has(Axis::Crash) && (1..=node_count).contains(node))
+                        assert!(plan.has(AxisId::Crash) && (1..=node_count).contains(node))
                     }
                     Fault::PowerLoss { nodes, down_ns } => {
-                        assert!(plan.has(Axis::PowerLoss) || plan.has(Axis::ClusterPowerLoss));
+                        assert!(plan.has(AxisId::PowerLoss) || plan.has(AxisId::ClusterPowerLoss));
                         assert_eq!(nodes.len(), down_ns.len());
                     }
-                    Fault::Pause { .. } => assert!(plan.has(Axis::Pause)),
+                    Fault::Pause { .. } => assert!(plan.has(AxisId::Pause)),
                     Fault::Operate { node, what } => {
                         assert!(plan.has(what.axis()) && *node <= u64::from(plan.nodes()));
                     }
                     Fault::Relevel { node, level, hostile, .. } => {
-                        assert!(plan.has(Axis::MixedVersions) && *level <= Options::LEVEL_MAX);
+                        assert!(plan.has(AxisId::MixedVersions) && *level <= Options::LEVEL_MAX);
                         assert!((1..=u64::from(plan.nodes())).contains(node));
                         assert!(plan.versions.hostile || !hostile);
                     }
-                    Fault::Poison {} => assert!(plan.has(Axis::Poison)),
+                    Fault::Poison {} => assert!(plan.has(AxisId::Poison)),
                     Fault::LoseDisk { node } => {
-                        assert!(plan.has(Axis::Replace) && (1..=node_count).contains(node));
+                        assert!(plan.has(AxisId::Replace) && (1..=node_count).contains(node));
                     }
                     Fault::LoseMajority { nodes, .. } => {
                         let lost = nodes.len() as u64;
                         assert!(
-                            plan.has(Axis::Recovery) && 2 * lost >= node_count && lost < node_count
+                            plan.has(AxisId::Recovery)
+                                && 2 * lost >= node_count
+                                && lost < node_count
                         );
                     }
                     other => panic!("unexpected fault {other:?}"),
@@ -469,7 +471,7 @@ mod tests {
         for seed in 0..400 {
             let schedule = schedule(plan("default", seed).unwrap(), seed, "x");
             let plan = &schedule.plan;
-            if plan.timed.quorum_loss || plan.has(Axis::ClusterPowerLoss) {
+            if plan.timed.quorum_loss || plan.has(AxisId::ClusterPowerLoss) {
                 continue;
             }
             checked += 1;
@@ -509,7 +511,7 @@ mod tests {
         for seed in 0..100 {
             let full = plan("default", seed).unwrap();
             let mut reduced = full.clone();
-            reduced.without(&[Axis::Partition]);
+            reduced.without(&[AxisId::Partition]);
             let others = |plan: Plan| -> Vec<(Ns, Fault)> {
                 sample_faults(&plan, seed)
                     .into_iter()

@@ -59,12 +59,12 @@ mod tests {
     use super::*;
     use crate::{
         random::stream::Purpose,
-        schedule::{axes::AxisChoice, plan::Axis, swarm},
+        schedule::{axes::AxisFilter, plan::AxisId, swarm},
     };
 
     #[test]
     fn levels_rise_and_fall_and_only_some_plans_are_hostile() {
-        let choice = AxisChoice { only: vec![Axis::MixedVersions], without: vec![] };
+        let choice = AxisFilter { only: vec![AxisId::MixedVersions], without: vec![] };
         let mut up = 0;
         let mut down = 0;
         let mut hostile = 0;
@@ -93,7 +93,7 @@ mod tests {
         for seed in 0..200 {
             let plan = swarm::plan("default", seed).unwrap();
             let faults = levels(&plan, &mut Stream::new(seed, Purpose::VERSIONS));
-            assert!(faults.is_empty() || plan.has(Axis::MixedVersions), "seed {seed}");
+            assert!(faults.is_empty() || plan.has(AxisId::MixedVersions), "seed {seed}");
         }
     }
 }

@@ -6,57 +6,6 @@
 
 use crate::oracle::Rule;
 
-/// A planted bug for which the exhaustive enum [`Bug`] has no variant. Its number is the variant of its
-/// system, which exported tests contain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-pub(super) enum ExtraBug {
-    /// An election starts without a Pre-Vote round. This breaks no rule, but deposes leaders.
-    PreVoteSkipped = 255,
-    /// A leader counts the acknowledgements that were sent to it in an earlier term.
-    OldTermAck = 254,
-    /// A follower accepts an append from the leader of an earlier term.
-    OldTermAppend = 253,
-    /// A voter grants a request of an earlier term.
-    OldTermVote = 252,
-    /// A leader discards an append reply with a later term, and keeps leading.
-    NewerTermIgnored = 251,
-    /// A candidate accepts the appends of its term's leader, and stays a candidate.
-    CandidateStays = 250,
-    /// A deposed leader sends another heartbeat, with the term of its successor.
-    LateHeartbeat = 249,
-    /// A leader sends heartbeats while its disk hangs, and never steps down for that.
-    HeartbeatDespiteDisk = 248,
-    /// A pre-candidate discards a reply with a later term.
-    PreVoteTermIgnored = 247,
-    /// A leader panics if a follower rejects entries that it has acknowledged.
-    LostLogPanics = 246,
-    /// A candidate discards a vote reply with a later term.
-    VoteTermIgnored = 245,
-}
-
-impl ExtraBug {
-    const NAMED: [(Self, &str); 11] = [
-        (Self::PreVoteSkipped, "naive+pre-vote-skipped"),
-        (Self::OldTermAck, "naive+old-term-ack"),
-        (Self::OldTermAppend, "naive+old-term-append"),
-        (Self::OldTermVote, "naive+old-term-vote"),
-        (Self::NewerTermIgnored, "naive+newer-term-ignored"),
-        (Self::CandidateStays, "naive+candidate-stays"),
-        (Self::LateHeartbeat, "naive+late-heartbeat"),
-        (Self::HeartbeatDespiteDisk, "naive+heartbeat-despite-disk"),
-        (Self::PreVoteTermIgnored, "naive+pre-vote-term-ignored"),
-        (Self::LostLogPanics, "naive+lost-log-panics"),
-        (Self::VoteTermIgnored, "naive+vote-term-ignored"),
-    ];
-}
-
-/// Returns the naive systems that [`systems`] omits.
-pub(crate) fn extra_systems() -> impl Iterator<Item = crate::system::System> {
-    let system = |(bug, name)| crate::system::System::variant::<super::Naive>(name, bug as u8);
-    ExtraBug::NAMED.into_iter().map(system)
-}
-
 macro_rules! bugs {
     ($($(#[$doc:meta])* $variant:ident => $name:literal, $breaks:expr;)+) => {
         /// A bug that can be planted in the naive Raft to test an oracle.
@@ -91,8 +40,8 @@ macro_rules! bugs {
                 crate::system::System::of_kind::<super::Naive>(self.system(), kind)
             }
 
-            /// Returns the oracle that should catch this bug, or `None` for the bug-free system and
-            /// for the planted panic.
+            /// Returns the group of rules with which the self-test must catch this bug, or `None` if
+            /// the self-test leaves the bug out.
             #[must_use]
             pub const fn breaks(self) -> Option<Rule> {
                 match self { $(Self::$variant => $breaks),+ }
@@ -200,4 +149,27 @@ bugs! {
     PromiseBroken => "naive+promise-broken", Some(Rule::LeaseBound);
     /// A snapshot's metadata has a later term than its last entry.
     SnapshotMisdated => "naive+snapshot-misdated", Some(Rule::SnapshotAgrees);
+    // The tests of the step rules and the scenarios use the remaining bugs.
+    /// An election starts without a Pre-Vote round. This breaks no rule, but deposes leaders.
+    PreVoteSkipped => "naive+pre-vote-skipped", None;
+    /// A leader counts the acknowledgements that were sent to it in an earlier term.
+    OldTermAck => "naive+old-term-ack", None;
+    /// A follower accepts an append from the leader of an earlier term.
+    OldTermAppend => "naive+old-term-append", None;
+    /// A voter grants a request of an earlier term.
+    OldTermVote => "naive+old-term-vote", None;
+    /// A leader discards an append reply with a later term, and keeps leading.
+    NewerTermIgnored => "naive+newer-term-ignored", None;
+    /// A candidate accepts the appends of its term's leader, and stays a candidate.
+    CandidateStays => "naive+candidate-stays", None;
+    /// A deposed leader sends another heartbeat, with the term of its successor.
+    LateHeartbeat => "naive+late-heartbeat", None;
+    /// A leader sends heartbeats while its disk hangs, and never steps down for that.
+    HeartbeatDespiteDisk => "naive+heartbeat-despite-disk", None;
+    /// A pre-candidate discards a reply with a later term.
+    PreVoteTermIgnored => "naive+pre-vote-term-ignored", None;
+    /// A leader panics if a follower rejects entries that it has acknowledged.
+    LostLogPanics => "naive+lost-log-panics", None;
+    /// A candidate discards a vote reply with a later term.
+    VoteTermIgnored => "naive+vote-term-ignored", None;
 }

@@ -9,7 +9,7 @@ use core::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use raft_core::{LogPosition, NodeId, Role, Term};
 
-use super::{Body, Bug, ExtraBug, Message, Naive, Peer};
+use super::{Body, Bug, Message, Naive, Peer};
 use crate::{
     process::{Effect, Ending, Entry, view::Changed},
     units::Ns,
@@ -122,7 +122,7 @@ impl Naive {
     }
 
     fn end_leadership(&mut self) {
-        if self.has_extra(ExtraBug::LateHeartbeat) {
+        if self.has(Bug::LateHeartbeat) {
             for peer in 0..self.peers.len() {
                 self.send_append(peer, 0);
             }

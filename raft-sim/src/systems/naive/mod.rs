@@ -18,8 +18,6 @@ mod store;
 use std::collections::VecDeque;
 
 use accounts::QueueCounters;
-use bug::ExtraBug;
-pub(crate) use bug::extra_systems;
 pub use bug::{Bug, systems};
 pub use message::{Body, Message};
 use raft_core::{Configuration, LogIndex, LogPosition, NodeId, Role, SnapshotMeta, Term};
@@ -91,7 +89,6 @@ struct PendingProposal {
 #[derive(Clone, Debug)]
 pub struct Naive {
     bug: Bug,
-    variant: u8,
     id: NodeId,
     voters: Vec<NodeId>,
     /// Whether [`Bug::VotersDropped`] has been triggered.
@@ -229,16 +226,12 @@ impl Naive {
         }
     }
 
-    const fn has_extra(&self, bug: ExtraBug) -> bool {
-        self.variant == bug as u8
-    }
-
     /// Returns whether a planted bug lets `body` pass although its term has ended.
     const fn accepts_outdated(&self, body: &Body) -> bool {
         match body {
-            Body::AppendReply { .. } => self.has_extra(ExtraBug::OldTermAck),
-            Body::Append { .. } => self.has_extra(ExtraBug::OldTermAppend),
-            Body::RequestVote { .. } => self.has_extra(ExtraBug::OldTermVote),
+            Body::AppendReply { .. } => self.has(Bug::OldTermAck),
+            Body::Append { .. } => self.has(Bug::OldTermAppend),
+            Body::RequestVote { .. } => self.has(Bug::OldTermVote),
             _ => false,
         }
     }
@@ -258,9 +251,9 @@ impl Naive {
         if term > self.term {
             let is_ignored = match body {
                 Body::RequestVote { .. } => self.ignores_candidates(),
-                Body::AppendReply { .. } => self.has_extra(ExtraBug::NewerTermIgnored),
-                Body::PreVoteReply { .. } => self.has_extra(ExtraBug::PreVoteTermIgnored),
-                Body::VoteReply { .. } => self.has_extra(ExtraBug::VoteTermIgnored),
+                Body::AppendReply { .. } => self.has(Bug::NewerTermIgnored),
+                Body::PreVoteReply { .. } => self.has(Bug::PreVoteTermIgnored),
+                Body::VoteReply { .. } => self.has(Bug::VoteTermIgnored),
                 _ => false,
             };
             if is_ignored {
@@ -392,14 +385,12 @@ impl Process for Naive {
         let last = entries.last().map_or(LogIndex::ZERO, |entry| entry.position.index);
         let mut node = Self {
             bug: Bug::ALL.get(usize::from(start.variant)).copied().unwrap_or(Bug::None),
-            variant: start.variant,
             id: start.node,
             voters: start.voters.to_vec(),
             alone: false,
             removed: None,
             knobs: Knobs {
-                pre_vote: start.plan.knobs.pre_vote
-                    && start.variant != ExtraBug::PreVoteSkipped as u8,
+                pre_vote: start.plan.knobs.pre_vote && start.variant != Bug::PreVoteSkipped as u8,
                 ..start.plan.knobs.clone()
             },
             random: start.seed,

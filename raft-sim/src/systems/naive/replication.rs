@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use raft_core::{LogIndex, LogPosition, NodeId, Role};
 
-use super::{Body, Bug, ExtraBug, Message, Naive, PendingProposal};
+use super::{Body, Bug, Message, Naive, PendingProposal};
 use crate::{
     process::{Answer, Effect, Ending, Entry, view::Changed},
     units::Ns,
@@ -107,7 +107,7 @@ impl Naive {
     pub(super) fn send_append(&mut self, at: usize, entries_max: usize) {
         let peer = &self.peers[at];
         let to = peer.peer;
-        let skips_disk = entries_max == 0 && self.has_extra(ExtraBug::HeartbeatDespiteDisk);
+        let skips_disk = entries_max == 0 && self.has(Bug::HeartbeatDespiteDisk);
         let newest = if skips_disk { self.store.durable } else { peer.next };
         let prev = self.position(peer.next.prev().min(newest));
 
@@ -165,7 +165,7 @@ impl Naive {
             return;
         }
 
-        if self.role != Role::Follower && !self.has_extra(ExtraBug::CandidateStays) {
+        if self.role != Role::Follower && !self.has(Bug::CandidateStays) {
             self.become_follower(self.term, Some(from));
         }
         self.set_leader(Some(from));
@@ -275,10 +275,7 @@ impl Naive {
         let last = self.last().index;
         let Some(at) = self.peers.iter().position(|peer| peer.peer == from) else { return };
         let has_lost_log = !accepted && upto < self.peers[at].matched;
-        assert!(
-            !has_lost_log || !self.has_extra(ExtraBug::LostLogPanics),
-            "{from} has lost entries"
-        );
+        assert!(!has_lost_log || !self.has(Bug::LostLogPanics), "{from} has lost entries");
 
         let overwrites_match = self.has(Bug::MatchAssigned);
         let peer = &mut self.peers[at];

@@ -5,14 +5,7 @@ use std::path::Path;
 
 use raft_json::Value;
 
-use crate::{
-    files,
-    schedule::{
-        plan::{ExtendedPlan, PlanExtension},
-        quiet,
-    },
-    trace::error::format_name,
-};
+use crate::{files, schedule::quiet, trace::error::format_name};
 
 /// The top-level fields that no other tool is likely to use.
 const DISTINCTIVE_FIELDS: [&str; 3] = ["heal_at_ns", "drift_ppb", "plan_extension"];
@@ -111,8 +104,7 @@ fn content_fits(part: &str, value: &Value) -> bool {
 
 /// Returns whether `value` has a field whose name and JSON type are those of a plan's field.
 fn has_field_of_plan(value: &Value) -> bool {
-    let base = quiet::plan(quiet::ELECTION_NS);
-    let mut plan = ExtendedPlan { base, extension: PlanExtension::default() }.with_all_fields();
+    let mut plan = quiet::plan(quiet::ELECTION_NS).with_all_fields();
     // Scripts call the voters `nodes`, so this is a common mistake.
     plan["nodes"] = plan["voters"].clone();
 

@@ -177,7 +177,7 @@ impl World<'_> {
             // Send some reads to a random node, because only a client that has not followed the new
             // leader can expose stale reads at a deposed leader.
             let id = attempt_key(client, state.attempt);
-            let picks_any_node = !self.extension.reads_at_leader
+            let picks_any_node = !self.schedule.plan.reads_at_leader
                 && self.fates.choose(CHOOSE_ANY_NODE, id, ANY_NODE_ONE_IN) == 0;
             if how.anywhere || picks_any_node {
                 // In runs with the stricter checks enabled, fall back to the previous target if the

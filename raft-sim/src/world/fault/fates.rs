@@ -24,7 +24,7 @@ use crate::{
     },
     schedule::{
         DiskOpId, Exception, MessageId, Schedule,
-        plan::{Axis, DiskPlan, NetPlan},
+        plan::{AxisId, DiskPlan, NetPlan},
     },
     units::{Chance, Ns},
 };
@@ -40,7 +40,7 @@ pub struct MessageFate {
     pub copies_ns: [Ns; 3],
     /// The number of duplicates, at most 3.
     pub copies: u8,
-    /// The fault axes that made this outcome exceptional, as one bit per `Axis` in declaration
+    /// The fault axes that made this outcome exceptional, as one bit per `AxisId` in declaration
     /// order. This is only for statistics and does not affect the run. A listed exception does not
     /// record whether its delay came from tail latency or a hold.
     pub axes: u32,
@@ -276,7 +276,7 @@ impl Fates {
             let word = self.prf.draw(identity, draw::LOSS_HOLD);
             if self.is_lost(id, word as u32) {
                 fate.lost = true;
-                fate.axes |= bit(Axis::Loss);
+                fate.axes |= bit(AxisId::Loss);
                 return;
             }
             if sample::comes_true((word >> 32) as u32, self.net.hold) {
@@ -284,7 +284,7 @@ impl Fates {
                 let shortest = self.net.hold_max_ns / HOLD_RANGE;
                 let held = sample::between(word, shortest, self.net.hold_max_ns);
                 fate.delay_ns = fate.delay_ns.saturating_add(held);
-                fate.axes |= bit(Axis::Hold);
+                fate.axes |= bit(AxisId::Hold);
             }
         }
 
@@ -294,7 +294,7 @@ impl Fates {
                 let word = self.prf.draw(identity, draw::TAIL_LENGTH);
                 let tail = sample::log_uniform(word, self.net.tail_min_ns, self.net.tail_max_ns);
                 fate.delay_ns = fate.delay_ns.saturating_add(tail);
-                fate.axes |= bit(Axis::Delay);
+                fate.axes |= bit(AxisId::Delay);
             }
             if sample::comes_true(word as u32, self.net.duplicate) {
                 self.draw_copies(identity, fate);
@@ -329,7 +329,7 @@ impl Fates {
         }
 
         fate.copies = copies as u8;
-        fate.axes |= bit(Axis::Duplicate);
+        fate.axes |= bit(AxisId::Duplicate);
     }
 
     /// Changes `fate` to the outcome that the schedule lists for `id`. Returns whether there is
@@ -343,25 +343,25 @@ impl Fates {
 
         fate.lost = listed.lost;
         if listed.lost {
-            fate.axes = bit(Axis::Loss);
+            fate.axes = bit(AxisId::Loss);
             return true;
         }
 
         if let Some(delay_ns) = listed.delay_ns {
             fate.delay_ns = delay_ns;
-            fate.axes |= bit(Axis::Delay);
+            fate.axes |= bit(AxisId::Delay);
         }
         if listed.copies > 0 {
             fate.copies = listed.copies;
             fate.copies_ns = listed.copies_ns;
-            fate.axes |= bit(Axis::Duplicate);
+            fate.axes |= bit(AxisId::Duplicate);
         }
         true
     }
 
     fn record_message(&mut self, id: &MessageId, fate: &MessageFate, listed: bool) {
         let Some(record) = &mut self.record else { return };
-        let is_delayed = fate.axes & (bit(Axis::Delay) | bit(Axis::Hold)) != 0;
+        let is_delayed = fate.axes & (bit(AxisId::Delay) | bit(AxisId::Hold)) != 0;
         // A listed exception may specify the ordinary delay. Record it as it was listed.
         let lists_only_delay = listed && !fate.lost && fate.copies == 0;
         record.messages.entry(*id).or_insert_with(|| Exception::Message {
@@ -380,7 +380,7 @@ impl Fates {
     }
 
     /// Returns the duration of disk operation `id` like [`Fates::disk`], and the kinds of fault
-    /// that affected it, as one bit per `Axis`.
+    /// that affected it, as one bit per `AxisId`.
     pub fn disk_with_axes(&mut self, id: &DiskOpId) -> (Ns, u32) {
         let apply = id.kind == DiskOpId::APPLY;
         let entries = if apply { id.last.saturating_sub(id.first).saturating_add(1) } else { 1 };
@@ -402,7 +402,7 @@ impl Fates {
             }
             let latency = listed.value;
             self.record_disk(id, latency);
-            return (latency, bit(Axis::DiskLatency));
+            return (latency, bit(AxisId::DiskLatency));
         }
 
         let head = packed(Domain::DISK, u64::from(id.kind), id.node, id.boot);
@@ -416,12 +416,12 @@ impl Fates {
                 .saturating_add(sample::exponential(word, self.disk.latency_mean_ns))
         };
         let ordinary = ordinary.saturating_mul(factor);
-        let slow_axis = if slow { bit(Axis::SlowNode) } else { 0 };
+        let slow_axis = if slow { bit(AxisId::SlowNode) } else { 0 };
 
         if !apply && let Some(stall) = self.draw_stall(identity) {
             let latency = ordinary.saturating_add(stall);
             self.record_disk(id, latency);
-            return (latency, slow_axis | bit(Axis::DiskLatency));
+            return (latency, slow_axis | bit(AxisId::DiskLatency));
         }
         (ordinary, slow_axis)
     }
@@ -548,7 +548,7 @@ const fn packed(domain: Domain, kind: u64, a: u64, b: u64) -> u64 {
     domain.0 ^ (kind << 8) ^ (a << 16) ^ (b << 40)
 }
 
-const fn bit(axis: Axis) -> u32 {
+const fn bit(axis: AxisId) -> u32 {
     1 << axis as u32
 }
 

@@ -5,5 +5,3 @@
 //! faults that a run contains.
 
 pub mod fates;
-
-pub use crate::schedule::{self, axes, check, plan, swarm};

@@ -6,7 +6,7 @@ use raft_json::json;
 
 use crate::{
     explain::evidence::Evidence,
-    oracle::{Fact, Observation, coverage::Mark},
+    oracle::{Fact, Observation, coverage::Point},
     process::{Input, MessageKind, erased::AnyMessage},
     schedule::MessageId,
     world::{
@@ -32,7 +32,7 @@ impl World<'_> {
         if let Some(wording) = message.wording() {
             if !wording.sayable {
                 // The wire version for this receiver cannot represent the message.
-                self.watch.see(Observation::Met { mark: Mark::MessageNotInVersion });
+                self.watch.see(Observation::Met { mark: Point::MessageNotInVersion });
                 return;
             }
             self.record_wire_version(n, usize::from(target), wording.version, &label);

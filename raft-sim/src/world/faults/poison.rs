@@ -9,7 +9,7 @@
 use raft_core::{LogIndex, PeerStatus};
 
 use crate::{
-    oracle::{Fact, Observation, coverage::Mark},
+    oracle::{Fact, Observation, coverage::Point},
     process::{Entry, Input},
     schedule::{Fault, Operation, strike::Demand},
     world::{World, clients::history::ClientResult, node::host::ApplyWork},
@@ -115,7 +115,7 @@ impl World<'_> {
     /// Records that the group has skipped the entry at `index`.
     pub(crate) fn note_skipped(&mut self, index: LogIndex) {
         self.poison.skipped = self.poison.skipped.max(index);
-        self.watch.see(Observation::Met { mark: Mark::EntrySkipped });
+        self.watch.see(Observation::Met { mark: Point::EntrySkipped });
     }
 
     /// Fails the state machine of node `n` on the first of `entries`, and discards the applies and
@@ -123,7 +123,7 @@ impl World<'_> {
     pub(crate) fn fail_machine(&mut self, n: usize, entries: &[Entry], first_ticket: Option<u64>) {
         let Some(index) = entries.first().map(|entry| entry.position.index) else { return };
         self.watch.note(|| format!("the machine fails at {index}"));
-        self.watch.see(Observation::Met { mark: Mark::MachineFailed });
+        self.watch.see(Observation::Met { mark: Point::MachineFailed });
         self.hosts[n].machine_failed = true;
         self.schedule_operator();
 

@@ -10,10 +10,7 @@ use crate::{
     explain::evidence::Evidence,
     oracle::{Fact, Observation, RequestKind},
     process::Input,
-    schedule::{
-        Fault, Operation, TimedFault,
-        plan::{Axis, AxisId},
-    },
+    schedule::{Fault, Operation, TimedFault, plan::AxisId},
     units::Ns,
     world::{
         Event, World, event::tie, faults::triggered::TriggeredFault, net::partition::all_links_of,
@@ -23,8 +20,8 @@ use crate::{
 
 impl World<'_> {
     /// Counts a fault as injected if it was `applied`, and as refused otherwise.
-    pub(crate) fn count_fault(&mut self, axis: impl Into<AxisId>, applied: bool) {
-        let count = &mut self.axes[axis.into() as usize];
+    pub(crate) fn count_fault(&mut self, axis: AxisId, applied: bool) {
+        let count = &mut self.axes[axis as usize];
         if applied {
             count.injected += 1;
         } else {
@@ -79,7 +76,7 @@ impl World<'_> {
             Fault::Cut { shape, links, for_ns, drop_inflight } => {
                 let pairs = self.partitioned_links(shape, links);
                 // `Fault::LEADER` may have made both ends of a link the same node.
-                self.count_fault(Axis::Partition, pairs.iter().any(|(from, to)| from != to));
+                self.count_fault(AxisId::Partition, pairs.iter().any(|(from, to)| from != to));
                 let drop_below = if *drop_inflight { self.net.sent } else { 0 };
                 let number = self.net.cuts.begin(&mut self.net.links, pairs, drop_below);
                 let event = Event::CutEnds { number };
@@ -90,7 +87,7 @@ impl World<'_> {
                 if let Some((from, to)) = link {
                     self.net.links.clog(from, to, now.saturating_add(*for_ns), *capacity);
                 }
-                self.count_fault(Axis::Clog, link.is_some() && from != to);
+                self.count_fault(AxisId::Clog, link.is_some() && from != to);
             }
             Fault::Kill { node, down_ns, again_after_ns } => {
                 self.inject_kill(*node, *down_ns, *again_after_ns)
@@ -106,34 +103,34 @@ impl World<'_> {
                     Some(n) => self.restart_at_level(n, *level, *down_ns, *hostile),
                     None => false,
                 };
-                self.count_fault(Axis::MixedVersions, applied);
+                self.count_fault(AxisId::MixedVersions, applied);
             }
             Fault::Poison {} => {
                 let applied = self.arm_poison();
-                self.count_fault(Axis::Poison, applied);
+                self.count_fault(AxisId::Poison, applied);
             }
             Fault::LoseDisk { node } => {
                 let applied = self.node_at(*node).is_some_and(|n| self.lose_disk(n));
-                self.count_fault(Axis::Replace, applied);
+                self.count_fault(AxisId::Replace, applied);
             }
             Fault::WipeRemoved { node } => {
                 let applied = self.node_at(*node).is_some_and(|n| self.wipe_removed(n));
-                self.count_fault(Axis::Replace, applied);
+                self.count_fault(AxisId::Replace, applied);
             }
             Fault::LoseMajority { nodes, alive, plan_after_ns, back_after_ns } => {
                 let applied = self.lose_majority(nodes, *alive, *plan_after_ns, *back_after_ns);
-                self.count_fault(Axis::Recovery, applied);
+                self.count_fault(AxisId::Recovery, applied);
             }
             &Fault::AtMoment { moment, node, after_outputs, strike, for_ns } => {
                 self.triggers.arm(TriggeredFault { moment, node, after_outputs, strike, for_ns });
             }
             Fault::Hang { node, what, for_ns } => {
                 let applied = self.node_at(*node).is_some_and(|n| self.hang(n, *what, *for_ns));
-                self.count_fault(Axis::DiskLatency, applied);
+                self.count_fault(AxisId::DiskLatency, applied);
             }
             Fault::BreakMachine { node, skipped } => {
                 let applied = self.node_at(*node).is_some_and(|n| self.break_machine(n, *skipped));
-                self.count_fault(Axis::Poison, applied);
+                self.count_fault(AxisId::Poison, applied);
             }
             // These faults are active from the start of the run, or are handled in the final
             // phases.
@@ -159,7 +156,7 @@ impl World<'_> {
             self.crash(n, false);
             self.boot_later(n, down, again_after);
         }
-        self.count_fault(Axis::Crash, target.is_some());
+        self.count_fault(AxisId::Crash, target.is_some());
     }
 
     fn inject_power_loss(&mut self, nodes: &[u64], down_ns: &[Ns]) {
@@ -172,7 +169,7 @@ impl World<'_> {
         }
 
         let hits_all = nodes.len() == self.hosts.len() && nodes.len() > 1;
-        let axis = if hits_all { Axis::ClusterPowerLoss } else { Axis::PowerLoss };
+        let axis = if hits_all { AxisId::ClusterPowerLoss } else { AxisId::PowerLoss };
         self.count_fault(axis, applied);
     }
 
@@ -183,7 +180,7 @@ impl World<'_> {
             host.paused_until = host.paused_until.max(self.watch.now.saturating_add(duration));
             self.last_pause_end = self.last_pause_end.max(host.paused_until);
         }
-        self.count_fault(Axis::Pause, target.is_some());
+        self.count_fault(AxisId::Pause, target.is_some());
     }
 
     /// Returns the host index of `node`, which may be [`Fault::TO_LEADER`], if that node is running.
@@ -218,7 +215,7 @@ impl World<'_> {
         // After the loss of a disk or a log, the leader may not know that a change would break the
         // quorum.
         let is_replacing = self.strict.on && self.replacement.is_in_progress();
-        let lacks_a_log = operation.unconditional().axis() == Axis::Membership
+        let lacks_a_log = operation.unconditional().axis() == AxisId::Membership
             && self.hosts.iter().any(|host| host.condition.lost_log);
         if (is_replacing || lacks_a_log) && !self.leaves_a_quorum(operation) {
             return false;
@@ -363,7 +360,7 @@ impl World<'_> {
         self.begin("kill-again", n);
         self.crash(n, false);
         self.boot_later(n, down, 0);
-        self.count_fault(Axis::Crash, true);
+        self.count_fault(AxisId::Crash, true);
         true
     }
 
@@ -380,15 +377,15 @@ impl World<'_> {
     /// injected as individual events.
     pub(crate) fn count_static_axes(&mut self) {
         for (at, axis) in AxisId::ALL.iter().enumerate() {
-            self.axes[at].on = self.schedule.plan.is_on(*axis);
+            self.axes[at].on = self.schedule.plan.has(*axis);
         }
 
-        let reorder = &mut self.axes[Axis::DiskReorder as usize];
+        let reorder = &mut self.axes[AxisId::DiskReorder as usize];
         reorder.injected += self.reordered;
         // A disk that gets one write at a time has nothing to reorder.
         reorder.on &= self.schedule.plan.knobs.persist_inflight > 1 || self.reordered > 0;
 
         let drifting = self.schedule.drift_ppb.iter().filter(|ppb| **ppb != 0).count() as u64;
-        self.axes[Axis::Drift as usize].injected += drifting;
+        self.axes[AxisId::Drift as usize].injected += drifting;
     }
 }

@@ -9,7 +9,7 @@ use raft_core::{EntryKind, Role};
 use crate::{
     process::{Answer, Effect, erased::Erased},
     schedule::{
-        plan::Axis,
+        plan::AxisId,
         strike::{Moment, Strike},
     },
     units::Ns,
@@ -172,13 +172,13 @@ impl World<'_> {
             Strike::Kill => {
                 self.crash(n, false);
                 self.boot_later(n, for_ns, 0);
-                self.count_fault(Axis::Crash, true);
+                self.count_fault(AxisId::Crash, true);
             }
             Strike::PowerLoss => {
                 self.drop_sent_messages(n);
                 self.crash(n, true);
                 self.boot_later(n, for_ns, 0);
-                self.count_fault(Axis::PowerLoss, true);
+                self.count_fault(AxisId::PowerLoss, true);
             }
             Strike::PowerLossOfAll => self.cut_power_of_all(for_ns),
             Strike::CutOff => {
@@ -187,7 +187,7 @@ impl World<'_> {
                 let number = self.net.cuts.begin(&mut self.net.links, pairs, sent);
                 let at = self.watch.now.saturating_add(for_ns.max(1));
                 self.push(at, Class::World, tie::ISOLATION_END, sent, Event::CutEnds { number });
-                self.count_fault(Axis::Partition, true);
+                self.count_fault(AxisId::Partition, true);
             }
             Strike::Rush => {
                 self.triggers.rush_until = self.watch.now.saturating_add(for_ns);
@@ -212,14 +212,14 @@ impl World<'_> {
             let delay = self.fates.choose(CHOOSE_RESTART_DELAY, key, election);
             self.boot_later(n, down.saturating_add(delay), 0);
         }
-        self.count_fault(Axis::ClusterPowerLoss, true);
+        self.count_fault(AxisId::ClusterPowerLoss, true);
     }
 
     /// Delivers copies of some of the messages that node `n` has received earlier.
     fn replay_old_messages(&mut self, n: usize) {
         let delivered = self.triggers.delivered.get(n).into_iter().flatten();
         let copies: Vec<_> = delivered.take(REPLAYED_MAX).cloned().collect();
-        self.count_fault(Axis::Duplicate, !copies.is_empty());
+        self.count_fault(AxisId::Duplicate, !copies.is_empty());
 
         for (nth, mut flight) in copies.into_iter().enumerate() {
             flight.copy = true;

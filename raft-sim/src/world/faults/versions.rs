@@ -12,7 +12,7 @@ use raft_core::{DisableReason, EntryKind, Options};
 
 use crate::{
     collections::FixedMap,
-    oracle::{Fact, Observation, coverage::Mark},
+    oracle::{Fact, Observation, coverage::Point},
     process::{Entry, Input, MessageLabel},
     schedule::{Operation, strike::Demand},
     units::Ns,
@@ -77,7 +77,7 @@ impl World<'_> {
         }
 
         let node = self.hosts[n].id;
-        let mark = if is_downgrade { Mark::NodeDowngraded } else { Mark::NodeUpgraded };
+        let mark = if is_downgrade { Point::NodeDowngraded } else { Point::NodeUpgraded };
         self.watch.note(|| format!("{node} goes from level {old_level} to {level}"));
         self.watch.see(Observation::Met { mark });
 
@@ -170,7 +170,7 @@ impl World<'_> {
         let sender_level = self.hosts[from].level;
         let receiver_level = self.hosts[to].level;
         if version < sender_level && receiver_level < sender_level {
-            self.watch.see(Observation::Met { mark: Mark::VersionsMixed });
+            self.watch.see(Observation::Met { mark: Point::VersionsMixed });
         }
 
         if !self.versions.have_had_contact(from, to) {
@@ -181,7 +181,7 @@ impl World<'_> {
         let previous = self.versions.record(from, to, version);
         let has_risen = previous.is_some_and(|previous| previous < version);
         if has_risen && version == Options::LEVEL_MAX && self.all_at_newest_level() {
-            self.watch.see(Observation::Met { mark: Mark::LevelRaised });
+            self.watch.see(Observation::Met { mark: Point::LevelRaised });
         }
     }
 }

@@ -19,7 +19,7 @@ use raft_core::{
 
 use crate::{
     explain::evidence::{Evidence, messages::of_chunk},
-    oracle::{Fact, Observation, coverage::Mark},
+    oracle::{Fact, Observation, coverage::Point},
     process::{Input, MessageKind, MessageLabel, Snapshot},
     schedule::{
         Fault, Schedule,
@@ -484,7 +484,7 @@ impl World<'_> {
     fn note_resumed(&mut self, n: usize, offset: u64) {
         let had_partial = core::mem::take(&mut self.hosts[n].transfers.has_partial);
         if had_partial && offset > 0 {
-            self.watch.see(Observation::Met { mark: Mark::SnapshotResumed });
+            self.watch.see(Observation::Met { mark: Point::SnapshotResumed });
         }
     }
 
@@ -542,7 +542,7 @@ impl World<'_> {
             return;
         };
 
-        self.watch.see(Observation::Met { mark: Mark::SnapshotInChunks });
+        self.watch.see(Observation::Met { mark: Point::SnapshotInChunks });
         let sender = self.host_index(from).map_or(n, usize::from);
         if !self.note_epoch_crossing(sender, n, LATEST_MESSAGE) {
             let label = MessageLabel::plain(MessageKind::SNAPSHOT, term);

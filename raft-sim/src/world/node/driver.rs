@@ -6,7 +6,7 @@
 use raft_core::{DisableReason, LogIndex, Role};
 
 use crate::{
-    oracle::{Fact, Observation, coverage::Mark},
+    oracle::{Fact, Observation, coverage::Point},
     process::{Input, erased::Erased},
     schedule::{Expectation, Operation, driver::ROOMY, strike::Demand},
     world::{World, node::host::Host},
@@ -127,8 +127,8 @@ impl World<'_> {
         }
 
         let mark = match reason {
-            HaltReason::Shutdown => Mark::ShutDown,
-            HaltReason::WriteFailed => Mark::WriteFailed,
+            HaltReason::Shutdown => Point::ShutDown,
+            HaltReason::WriteFailed => Point::WriteFailed,
         };
         self.watch.see(Observation::Met { mark });
     }
@@ -153,14 +153,14 @@ impl World<'_> {
             Operation::Conditional { expect, .. } if started && !expect.holds() => return,
             Operation::Conditional { expect, force, .. } if started => {
                 if force {
-                    self.watch.see(Observation::Met { mark: Mark::ChangeForced });
+                    self.watch.see(Observation::Met { mark: Point::ChangeForced });
                 }
                 if expect == Expectation::Nothing {
                     return;
                 }
-                Mark::ChangeExpected
+                Point::ChangeExpected
             }
-            Operation::TakeSnapshot => Mark::SnapshotAsked,
+            Operation::TakeSnapshot => Point::SnapshotAsked,
             Operation::Eligibility { priority, can_lead } => {
                 self.hosts[n].condition.passive = priority == 0;
                 self.hosts[n].condition.barred = !can_lead;
@@ -168,16 +168,16 @@ impl World<'_> {
             }
             Operation::Unreachable { peer } if self.hosts[n].view.role == Role::Leader => {
                 let reaches = self.node_at(peer).is_some_and(|peer| self.reaches(n, peer));
-                if reaches { Mark::UnreachableInError } else { Mark::UnreachableInTruth }
+                if reaches { Point::UnreachableInError } else { Point::UnreachableInTruth }
             }
             Operation::Disable { off } => {
                 self.hosts[n].disabled = off;
                 self.hosts[n].condition.reenabled = !off;
                 if off {
                     self.watch.oracles.on_disabled(self.hosts[n].id);
-                    Mark::TakenOutOfService
+                    Point::TakenOutOfService
                 } else {
-                    Mark::PutBackIntoService
+                    Point::PutBackIntoService
                 }
             }
             _ => return,
@@ -189,7 +189,7 @@ impl World<'_> {
     /// healed, also re-enables the node if an operator had disabled it.
     pub(crate) fn restore_driver_state(&mut self, n: usize) {
         if matches!(self.hosts[n].disk.image.hard.disabled, Some(DisableReason::Operator(_))) {
-            self.watch.see(Observation::Met { mark: Mark::OutOfServiceAfterRestart });
+            self.watch.see(Observation::Met { mark: Point::OutOfServiceAfterRestart });
             if !self.in_chaos() {
                 self.hosts[n].condition.reenabled = true;
                 self.step(n, Input::Operate(Operation::Disable { off: false }), None);
@@ -237,7 +237,7 @@ impl World<'_> {
             self.report(n, Fact::WriteRejected(why));
         }
         if full && why == "commit-stalled" {
-            self.watch.see(Observation::Met { mark: Mark::StoreWasFull });
+            self.watch.see(Observation::Met { mark: Point::StoreWasFull });
         }
     }
 }

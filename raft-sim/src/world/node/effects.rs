@@ -8,7 +8,7 @@ use super::{
     host::{ApplyWork, ClientRequest},
 };
 use crate::{
-    oracle::{Fact, Observation, RequestKind, coverage::Mark},
+    oracle::{Fact, Observation, RequestKind, coverage::Point},
     process::{Effect, Ending, Entry, erased::Erased},
     world::{Event, World, clients::history::ClientResult, disk::latency, queue::Class},
 };
@@ -102,7 +102,7 @@ impl World<'_> {
     fn on_proposal_admitted(&mut self, n: usize, deferred: u64, ticket: u64) {
         let Some(request) = self.take_proposal(n, deferred) else { return };
         self.report(n, Fact::WriteAccepted);
-        self.watch.see(Observation::Met { mark: Mark::ProposalWaited });
+        self.watch.see(Observation::Met { mark: Point::ProposalWaited });
         self.hosts[n].tickets.insert(ticket, ClientRequest { at: self.watch.now, ..request });
     }
 

@@ -3,14 +3,14 @@
 use raft_core::{LogIndex, Role};
 
 use crate::{
-    oracle::{Observation, coverage::Mark},
+    oracle::{Observation, coverage::Point},
     process::Snapshot,
     schedule::driver::ROOMY,
     world::World,
 };
 
 impl World<'_> {
-    fn hit(&mut self, mark: Mark) {
+    fn hit(&mut self, mark: Point) {
         self.watch.see(Observation::Met { mark });
     }
 
@@ -25,9 +25,9 @@ impl World<'_> {
         let early = index.0 < newest.saturating_add(every)
             && !self.monitors.borrow().snapshot_policy.is_requested(n);
 
-        self.hit(Mark::LogLimitedByBytes);
+        self.hit(Point::LogLimitedByBytes);
         if limits.growth > 0 && early {
-            self.hit(Mark::SnapshotForBytes);
+            self.hit(Point::SnapshotForBytes);
         }
     }
 
@@ -50,10 +50,10 @@ impl World<'_> {
         let left_behind = view.role == Role::Leader && has_lagging_peer && within_entry_limit;
 
         if index.0.saturating_add(keep) > newest.0 {
-            self.hit(Mark::LogCutForBytes);
+            self.hit(Point::LogCutForBytes);
         }
         if left_behind {
-            self.hit(Mark::LeftBehindForBytes);
+            self.hit(Point::LeftBehindForBytes);
         }
     }
 }

@@ -12,7 +12,7 @@ use raft_core::{LogIndex, NodeId, Origin, SnapshotMeta, Term};
 use crate::{
     oracle::{Fact, Observation},
     process::{EntryId, Input, MessageKind, MessageLabel, Publish, Snapshot},
-    schedule::{MessageId, plan::Axis},
+    schedule::{MessageId, plan::AxisId},
     units::Ns,
     workload::kv::Machine,
     world::{
@@ -90,7 +90,7 @@ impl World<'_> {
         if may_fail
             && self.injects_failure(CHOOSE_TAKE, key, self.schedule.plan.snapshots.fail_one_in)
         {
-            self.axes[Axis::Snapshots as usize].injected += 1;
+            self.axes[AxisId::Snapshots as usize].injected += 1;
             self.step(n, Input::SnapshotFailed { id }, None);
             return;
         }
@@ -262,7 +262,7 @@ impl World<'_> {
         let key = (self.hosts[n].id.0 << 32) ^ (snapshot.index().0 << 8) ^ id;
         let one_in = self.schedule.plan.snapshots.refuse_one_in;
         if !copy && self.injects_failure(CHOOSE_REFUSE, key, one_in) {
-            self.axes[Axis::Snapshots as usize].injected += 1;
+            self.axes[AxisId::Snapshots as usize].injected += 1;
             let overloaded = true;
             return self.on_transfer_failed(from, boot, id, overloaded);
         }

@@ -4,7 +4,7 @@ use raft_core::Role;
 
 use super::host::ClientRequest;
 use crate::{
-    oracle::{Fact, Observation, coverage::Mark},
+    oracle::{Fact, Observation, coverage::Point},
     process::{Answer, Changed, Input, Stepped, erased::Erased},
     units::Ns,
     workload::reads::Level,
@@ -223,7 +223,7 @@ impl World<'_> {
                 if !is_read {
                     self.report(n, Fact::WriteAccepted);
                     if matches!(self.hosts[n].view.role, Role::Candidate | Role::PreCandidate) {
-                        self.watch.see(Observation::Met { mark: Mark::ProposalKept });
+                        self.watch.see(Observation::Met { mark: Point::ProposalKept });
                     }
                 }
 

@@ -8,9 +8,9 @@
 use raft_core::{LogIndex, LogPosition, Term};
 
 use crate::{
-    oracle::{Observation, coverage::Mark},
+    oracle::{Observation, coverage::Point},
     process::{EntryId, Input},
-    schedule::plan::{Axis, FoundingPlan},
+    schedule::plan::{AxisId, FoundingPlan},
     units::Ns,
     workload::kv::Machine,
     world::{Event, World, event::tie, queue::Class},
@@ -100,7 +100,7 @@ impl World<'_> {
         }
 
         self.begin("found", n);
-        self.axes[Axis::Founding as usize].injected += 1;
+        self.axes[AxisId::Founding as usize].injected += 1;
         self.operation_accepted = false;
         self.step(n, Input::Found { voters: self.voters.clone(), after }, None);
 
@@ -115,7 +115,7 @@ impl World<'_> {
         // A node that has received a snapshot rejects the bootstrap, and joins through its leader.
         self.hosts[n].condition.is_early_voter = !self.operation_accepted;
         let mark =
-            if self.operation_accepted { Mark::GroupFounded } else { Mark::FoundingCameLate };
+            if self.operation_accepted { Point::GroupFounded } else { Point::FoundingCameLate };
         self.watch.see(Observation::Met { mark });
         true
     }

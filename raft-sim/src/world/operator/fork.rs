@@ -8,7 +8,7 @@
 use raft_core::{Incarnation, LogIndex, SnapshotMeta};
 
 use crate::{
-    oracle::{Fact, Observation, coverage::Mark},
+    oracle::{Fact, Observation, coverage::Point},
     process::{
         Effect, Entry, Input, Snapshot, Start,
         erased::{Erased, ProcessFns, Running},
@@ -36,7 +36,7 @@ impl World<'_> {
         let host = &self.hosts[n];
         let fork = ForkedNode::of(self.family, &self.start_of(n));
         match fork.and_then(|fork| fork.run_to(host.machine.applied(), host.machine.digest())) {
-            Ok(()) => self.watch.see(Observation::Met { mark: Mark::DiskForked }),
+            Ok(()) => self.watch.see(Observation::Met { mark: Point::DiskForked }),
             Err(why) => self.report(n, Fact::ForkFailed(&why)),
         }
     }

@@ -12,7 +12,7 @@
 use raft_core::{LogIndex, RecoveryPlan};
 
 use crate::{
-    oracle::{Fact, Observation, coverage::Mark},
+    oracle::{Fact, Observation, coverage::Point},
     process::{Input, Start},
     schedule::strike::Demand,
     units::Ns,
@@ -299,7 +299,7 @@ impl World<'_> {
         let from_old = self.is_lost(from) || number < self.recovery.sent_before;
         let crosses = from_old != self.is_lost(to);
         if crosses {
-            self.watch.see(Observation::Met { mark: Mark::OtherEpochHeard });
+            self.watch.see(Observation::Met { mark: Point::OtherEpochHeard });
         }
         crosses
     }

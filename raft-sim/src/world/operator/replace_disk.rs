@@ -10,7 +10,7 @@
 use raft_core::{Incarnation, LogIndex, Membership, NodeId, Term};
 
 use crate::{
-    oracle::{Fact, Observation, coverage::Mark},
+    oracle::{Fact, Observation, coverage::Point},
     schedule::{Fault, Operation, strike::Demand},
     units::Ns,
     world::{Event, World, event::tie, phases::Stage, queue::Class},
@@ -288,7 +288,7 @@ impl World<'_> {
             Step::Add { removed_at, .. } if voter && index > removed_at => {
                 self.replacement.finish();
                 self.goal_check_due = true;
-                self.watch.see(Observation::Met { mark: Mark::DiskReplaced });
+                self.watch.see(Observation::Met { mark: Point::DiskReplaced });
             }
             // Wait for the promotion. A leader change or a replacement of all voters cancels it, so
             // after the fault phase the request is repeated until it succeeds.

@@ -182,13 +182,11 @@ impl Groups {
             return Self::default();
         }
         let has_corruption =
-            plan.profile == ProfileId::GroupsCorruption.name() || plan.is_on(AxisId::Corruption);
+            plan.profile == ProfileId::GroupsCorruption.name() || plan.has(AxisId::Corruption);
 
         // Without a catalogue, corruption can make hosts create a group a second time.
         let word = schedule.key.k1 >> 32;
-        let is_forbidden =
-            schedule.plan_extension().is_ok_and(|extension| extension.without_catalogue);
-        let has_catalogue = !is_forbidden && (has_corruption || !word.is_multiple_of(8));
+        let has_catalogue = has_corruption || !word.is_multiple_of(8);
 
         let pool = Pool::new(plan.voters as usize);
         let group = |number: u64| {

@@ -10,7 +10,8 @@ use super::*;
 use crate::schedule::swarm;
 
 fn drawn(seed: u64) -> Schedule {
-    let choice = crate::schedule::axes::AxisChoice { only: Axis::ALL.to_vec(), without: vec![] };
+    let choice =
+        crate::schedule::axes::AxisFilter { only: AxisId::OF_NODES.to_vec(), without: vec![] };
     swarm::schedule(swarm::plan_with("default", seed, &choice).unwrap(), seed, "x")
 }
 
@@ -90,7 +91,7 @@ fn a_materialised_schedule_replays_the_same_fates() {
         assert_eq!(again.exceptions(), listed.exceptions);
     }
 
-    for axis in [Axis::Loss, Axis::Duplicate, Axis::Hold, Axis::Delay] {
+    for axis in [AxisId::Loss, AxisId::Duplicate, AxisId::Hold, AxisId::Delay] {
         assert!(kinds & bit(axis) != 0, "{} never happened", axis.name());
     }
 }
