@@ -15,7 +15,9 @@ use crate::{
     error::CliError,
     files,
     fuzz::{
-        divergence, guard, pool,
+        divergence,
+        finding::quoted,
+        guard, pool,
         recipe::Recipe,
         shrink::{Keeper, Limits, SameFailure},
         trial::{self, Ended, Failure},
@@ -219,13 +221,6 @@ fn save(system: &System, schedule: &Schedule, path: &Path) -> String {
     }
 
     let (flag, value) = system.flag();
-    let quoted = |word: &str| {
-        let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || "/._-+".contains(c));
-        match shlex::try_quote(word) {
-            Ok(escaped) if !is_plain => escaped.into_owned(),
-            _ => word.to_owned(),
-        }
-    };
     let value = quoted(value);
     let path = quoted(&path.to_string_lossy());
     let disabled = system.disabling_flags(&RunOptions::default());

@@ -5,13 +5,12 @@
 //! even if the simulator is killed while writing.
 
 use std::{
-    borrow::Cow,
     fs,
     io::{self, Read, Write},
     path::{Path, PathBuf},
 };
 
-use raft_lin::formats::text::decode_unicode;
+use tempfile::NamedTempFile;
 
 use crate::error::CliError;
 
@@ -27,9 +26,7 @@ pub fn prepare(directory: &Path) -> Result<(), CliError> {
     can_be_folder(directory)?;
     fs::create_dir_all(directory).map_err(|error| unwritable(directory, &error))?;
 
-    let probe = temporary(&directory.join("probe"));
-    fs::write(&probe, b"").map_err(|error| unwritable(directory, &error))?;
-    fs::remove_file(&probe).map_err(|error| unwritable(directory, &error))
+    temporary_in(directory).map(drop).map_err(|error| unwritable(directory, &error))
 }
 
 /// Checks that no file is in the way of `directory`, without creating anything.
@@ -69,16 +66,14 @@ pub fn write(path: &Path, content: &[u8]) -> Result<(), CliError> {
         return written.map_err(|error| unwritable(path, &error));
     }
 
-    if let Some(directory) = path.parent() {
-        fs::create_dir_all(directory).map_err(|error| unwritable(directory, &error))?;
-    }
-    let staged = temporary(path);
-    let written = fs::write(&staged, content).and_then(|()| fs::rename(&staged, path));
-    written.map_err(|error| {
-        // Remove the temporary file if possible, and report the original error.
-        drop(fs::remove_file(&staged));
-        unwritable(path, &error)
-    })
+    let directory = path.parent().unwrap_or(path);
+    fs::create_dir_all(directory).map_err(|error| unwritable(directory, &error))?;
+
+    let written = temporary_in(directory).and_then(|mut staged| {
+        staged.write_all(content)?;
+        staged.persist(path).map(drop).map_err(|error| error.error)
+    });
+    written.map_err(|error| unwritable(path, &error))
 }
 
 /// Returns whether `path` leads to the standard output of this process, as `/dev/stdout` does.
@@ -98,16 +93,14 @@ pub(crate) const fn is_stdout(_: &Path) -> bool {
     false
 }
 
-/// Reads a text file in UTF-8, UTF-16 or Windows-1252. The result has no byte-order mark, and its
-/// lines end in `\n`.
+/// Reads a text file in UTF-8, or in UTF-16 with a byte-order mark. The result has no such mark, and
+/// its lines end in `\n`.
 ///
 /// # Errors
 /// Returns [`CliError::Unreadable`] if the file cannot be read, and [`CliError::Malformed`] if it
 /// is not text or exceeds 2 GiB.
 pub fn read(path: &Path) -> Result<String, CliError> {
-    let bytes = read_bytes(path)?;
-    let text = decode(&bytes).map_err(|why| CliError::Malformed { path: path.to_owned(), why })?;
-    Ok(text.into_owned())
+    decode(&read_bytes(path)?).map_err(|why| CliError::Malformed { path: path.to_owned(), why })
 }
 
 /// Reads a file, or a pipe up to its end.
@@ -125,21 +118,24 @@ pub(crate) fn read_bytes(path: &Path) -> Result<Vec<u8>, CliError> {
 }
 
 /// Decodes the content of a file that a person may have saved, as described at [`read`].
-pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
-    decode_unicode(bytes).or_else(|error| {
-        let is_binary = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
-        if bytes.iter().any(is_binary) {
-            return Err(error.to_string());
-        }
+pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
+    let text = match bytes {
+        [0xff, 0xfe, rest @ ..] => String::from_utf16le(rest).ok(),
+        [0xfe, 0xff, rest @ ..] => String::from_utf16be(rest).ok(),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
+    };
 
-        let (text, ..) = encoding_rs::WINDOWS_1252.decode(bytes);
-        Ok(Cow::Owned(text.replace("\r\n", "\n")))
-    })
+    // UTF-16 without a byte-order mark is often valid UTF-8, in which every other byte is zero.
+    match text {
+        Some(text) if !text.contains('\0') => Ok(text.replace("\r\n", "\n")),
+        _ => Err("the file is not text in UTF-8; save the file as UTF-8".to_owned()),
+    }
 }
 
-fn temporary(path: &Path) -> PathBuf {
-    let name = path.file_name().map(|name| name.to_string_lossy()).unwrap_or_default();
-    path.with_file_name(format!(".{name}.{}.tmp", std::process::id()))
+/// Creates a hidden file that is deleted unless it is persisted. Unlike the default temporary file, it
+/// has the usual permissions, so that other users can read a report.
+fn temporary_in(directory: &Path) -> io::Result<NamedTempFile> {
+    tempfile::Builder::new().make_in(directory, |path| fs::File::create_new(path))
 }
 
 fn unwritable(path: &Path, error: &io::Error) -> CliError {
@@ -168,12 +164,17 @@ mod tests {
         let windows = "\u{feff}a = \"é – €\"\r\n\r\nb\r\n";
         let little: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let big: Vec<u8> = windows.encode_utf16().flat_map(u16::to_be_bytes).collect();
-        let legacy = b"a = \"\xe9 \x96 \x80\"\r\n\r\nb\r\n";
 
-        for saved in [clean.as_bytes(), windows.as_bytes(), &little, &little[2..], &big, legacy] {
+        for saved in [clean.as_bytes(), windows.as_bytes(), &little, &big] {
             assert_eq!(decode(saved).unwrap(), clean, "{saved:?}");
         }
-        assert!(decode(b"\x89PNG\r\n\x1a\n").unwrap_err().contains("save the file as UTF-8"));
+    }
+
+    #[test]
+    fn another_encoding_is_rejected_with_advice() {
+        for saved in [&b"a = \"\xe9\""[..], b"a\0=\0", b"\x89PNG\r\n\x1a\n"] {
+            assert!(decode(saved).unwrap_err().contains("save the file as UTF-8"), "{saved:?}");
+        }
     }
 
     #[test]

@@ -13,10 +13,11 @@ use std::{
 };
 
 use publish::{CiReporter, OutputErrors};
+use raft_json::json;
 
 use crate::{
     cli::{
-        args::{FuzzArgs, FuzzMore, OutputArgs},
+        args::{FuzzArgs, OutputArgs},
         error::CliError,
         exit::Exit,
         interrupt::Interrupt,
@@ -27,7 +28,7 @@ use crate::{
     files,
     fuzz::{
         Besides, Campaign, CampaignResult, Stop, Watch,
-        corpus::{Corpus, Score},
+        corpus::Corpus,
         divergence::Divergence,
         finding::Finding,
         known::{self, Known},
@@ -35,10 +36,7 @@ use crate::{
         shard::Shard,
     },
     outcome::RunOptions,
-    report::{
-        account::{Account, Asked, Subject},
-        brief, json, text,
-    },
+    report::{Asked, Report, Subject, brief, text},
     story::lines,
     system::System,
 };
@@ -52,18 +50,18 @@ pub(super) const FINDINGS: &str = "findings";
 ///
 /// # Errors
 /// Fails if an argument is invalid or the output directory is not writable.
-pub(super) fn run(systems: &[System], args: &FuzzArgs, more: &FuzzMore) -> Result<Exit, CliError> {
+pub(super) fn run(systems: &[System], args: &FuzzArgs) -> Result<Exit, CliError> {
     let seeds = resolve::seeds(&args.seeds)?;
     let variable = |name: &str| env::var(name).ok();
-    let shard = more.shard.as_deref().map(|text| resolve::shard(text, &variable)).transpose()?;
-    let mut campaign = campaign_of(systems, args, more, &seeds, shard)?;
+    let shard = args.shard.as_deref().map(|text| resolve::shard(text, &variable)).transpose()?;
+    let mut campaign = campaign_of(systems, args, &seeds, shard)?;
 
     // A shard covers less than the whole fuzz campaign, so coverage is checked only after merging.
     let asked = Asked::new(seeds.first, seeds.count, shard, campaign.gate);
     campaign.gate &= shard.is_none();
 
-    let known = read_known(more.known.as_deref())?;
-    let mut corpus = more.corpus.as_deref().map(Corpus::open).transpose()?;
+    let known = read_known(args.known.as_deref())?;
+    let mut corpus = args.corpus.as_deref().map(Corpus::open).transpose()?;
     if let Some(corpus) = &mut corpus {
         for warning in corpus.warnings() {
             print::note(&format!("warning: {warning}"));
@@ -85,16 +83,14 @@ pub(super) fn run(systems: &[System], args: &FuzzArgs, more: &FuzzMore) -> Resul
         next_flush_ms: FLUSH_MS,
         out: args.out.as_deref(),
         file: None,
-        subject: Subject::of(&campaign),
-        asked,
-        program: program(),
-        publish: CiReporter::new(more.junit.as_deref()),
+        report: Report { program: program(), ..Report::new(Subject::of(&campaign), asked) },
+        publish: CiReporter::new(args.junit.as_deref()),
         output_errors: OutputErrors::default(),
     };
 
     let besides = Besides {
         known,
-        shrink_events: more.shrink_events,
+        shrink_events: args.shrink_events,
         skipped: campaign.first - seeds.first,
         corpus: corpus.as_mut(),
     };
@@ -105,31 +101,21 @@ pub(super) fn run(systems: &[System], args: &FuzzArgs, more: &FuzzMore) -> Resul
     if reporter.out.is_none() && has_findings {
         reporter.out = Some(Path::new(FINDINGS));
     }
-    let score = corpus.as_ref().map(Corpus::score);
-    let report = reporter.report(&result, score);
-    let Reporter { subject, asked, program, publish, mut output_errors, watch, .. } = reporter;
+    reporter.report.corpus = corpus.as_ref().map(Corpus::score);
+    reporter.save(result);
+    let Reporter { report, publish, mut output_errors, .. } = reporter;
     if let Some(error) = corpus.as_mut().and_then(Corpus::take_refusal) {
         output_errors.record(Err(error));
     }
 
-    let account = Account {
-        subject: &subject,
-        asked: &asked,
-        result: &result,
-        missing: &[],
-        corpus: score,
-        wall_ms: watch.millis(),
-        program: &program,
-    };
-    print_reports(&account, &report, &publish, &args.output, more.details, &mut output_errors);
-    Ok(output_errors.exit(account.exit()))
+    print_reports(&report, &publish, &args.output, args.details, &mut output_errors);
+    Ok(output_errors.exit(report.exit()))
 }
 
 /// Configures the fuzz campaign that runs `shard` of the `seeds`, or all of them.
 fn campaign_of(
     systems: &[System],
     args: &FuzzArgs,
-    more: &FuzzMore,
     seeds: &Seeds,
     shard: Option<Shard>,
 ) -> Result<Campaign, CliError> {
@@ -139,7 +125,7 @@ fn campaign_of(
     };
 
     let mut plan = args.plan.clone();
-    if let Some(path) = &more.from {
+    if let Some(path) = &args.from {
         plan.settings.push(format!("{SCRIPT}={path}"));
     }
     let recipe = resolve::recipe(systems, &plan, seeds.profile.as_deref(), first)?;
@@ -183,37 +169,36 @@ fn seeds_of_shard(seeds: &Seeds, shard: Shard) -> Result<(u64, Option<u64>), Cli
 /// Prints the result of a finished fuzz campaign, and publishes it to the JUnit file and to GitHub
 /// Actions if applicable.
 pub(super) fn print_reports(
-    account: &Account<'_>,
-    report: &raft_json::Value,
+    report: &Report,
     publish: &CiReporter<'_>,
     output: &OutputArgs,
     details: bool,
     output_errors: &mut OutputErrors,
 ) {
-    for warning in account.result.findings.known().warnings() {
+    for warning in report.result.findings.known().warnings() {
         print::note(&format!("warning: {warning}"));
     }
-    if account.result.summary.lacks_intended_faults() {
+    if report.result.summary.lacks_intended_faults() {
         print::note(
             "warning: the runs had no faults, although some kinds were enabled; check that the \
              system supports them, and that no --set prevents them",
         );
     }
 
-    let text = if details { text::of(account) } else { brief::of(account) };
+    let text = if details { text::of(report) } else { brief::of(report) };
     if !output.quiet {
         output_errors.record(print::human(&text, output.json));
     } else {
         // Findings were printed when they occurred, but these failures appear only in the summary.
-        let problems = brief::campaign_problems(account);
+        let problems = brief::campaign_problems(report);
         if !problems.is_empty() {
             print::note(problems.trim_end());
         }
     }
 
-    publish.write_reports(account, &text, output.json, output_errors);
+    publish.write_reports(report, &text, output.json, output_errors);
     if output.json {
-        output_errors.record(print::result(&format!("{report:#}")));
+        output_errors.record(print::result(&format!("{:#}", json!(report))));
     }
 }
 
@@ -236,29 +221,19 @@ struct Reporter<'a> {
     out: Option<&'a Path>,
     /// The path of the report, once it has been written for the first time.
     file: Option<PathBuf>,
-    subject: Subject,
-    asked: Asked,
-    program: String,
+    report: Report,
     publish: CiReporter<'a>,
     output_errors: OutputErrors,
 }
 
 impl Reporter<'_> {
-    /// Builds the current report, and writes it to the output directory if there is one.
-    fn report(&mut self, result: &CampaignResult, corpus: Option<Score>) -> raft_json::Value {
-        let report = json::of(&Account {
-            subject: &self.subject,
-            asked: &self.asked,
-            result,
-            missing: &[],
-            corpus,
-            wall_ms: self.watch.millis(),
-            program: &self.program,
-        });
+    /// Puts `result` into the report, and writes that to the output directory if there is one.
+    fn save(&mut self, result: CampaignResult) {
+        self.report.result = result;
+        self.report.wall_ms = self.watch.millis();
 
-        let written = self.write_report(&report);
+        let written = self.write_report(&json!(self.report));
         self.output_errors.record(written);
-        report
     }
 
     /// Writes `report` if there is an output directory. The first write chooses the file.
@@ -287,13 +262,13 @@ impl Reporter<'_> {
 impl Watch for Reporter<'_> {
     fn stop(&mut self) -> Option<Stop> {
         if let Some(exit) = self.interrupt.exit() {
-            return Some(Stop::Signal(exit));
+            return Some(if exit == Exit::Terminated { Stop::Sigterm } else { Stop::Sigint });
         }
         self.time_ms.is_some_and(|limit| self.watch.millis() >= limit).then_some(Stop::Time)
     }
 
     fn found(&mut self, finding: &Finding) {
-        self.print(&finding.announcement(&self.program));
+        self.print(&finding.announcement(&self.report.program));
     }
 
     fn shrinking(&mut self, so_far: &crate::fuzz::shrink::Shrunk) {
@@ -309,7 +284,7 @@ impl Watch for Reporter<'_> {
     }
 
     fn unwritten(&mut self, _finding: &Finding, why: &CliError, rerun_args: &str) {
-        let program = &self.program;
+        let program = &self.report.program;
         self.print(&format!("  NOT SAVED: {why}\n  reproduce with: {program} {rerun_args}\n"));
     }
 
@@ -325,7 +300,7 @@ impl Watch for Reporter<'_> {
         let now = self.watch.millis();
         if self.out.is_some() && now >= self.next_flush_ms {
             self.next_flush_ms = now + FLUSH_MS;
-            self.report(result, None);
+            self.save(result.clone());
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use raft_json::{Value, json};
 
 use crate::{
     cli::{
-        args::{ReplayArgs, ReplayMore},
+        args::ReplayArgs,
         error::CliError,
         exit::Exit,
         print, resolve,
@@ -24,11 +24,7 @@ const DEFAULT_EVENTS: usize = 20;
 ///
 /// # Errors
 /// Fails if an argument is invalid or the file cannot be read.
-pub(super) fn run(
-    systems: &[System],
-    args: &ReplayArgs,
-    more: &ReplayMore,
-) -> Result<Exit, CliError> {
+pub(super) fn run(systems: &[System], args: &ReplayArgs) -> Result<Exit, CliError> {
     let [file] = args.files.as_slice() else {
         return Err(CliError::BadValue {
             what: "FILE".to_owned(),
@@ -37,12 +33,12 @@ pub(super) fn run(
         });
     };
 
-    let from = more.from.as_deref().map(|text| resolve::duration_of("--from", text)).transpose()?;
+    let from = args.from.as_deref().map(|text| resolve::duration_of("--from", text)).transpose()?;
     let without = resolve::rules(&args.without_oracle)?;
     let mut subject = subject::stored(systems, file, args.system.as_deref(), without)?;
 
     let nodes = u64::from(subject.schedule.plan.nodes());
-    if let Some(node) = more.node.filter(|node| !(1..=nodes).contains(node)) {
+    if let Some(node) = args.node.filter(|node| !(1..=nodes).contains(node)) {
         return Err(CliError::BadValue {
             what: "--node".to_owned(),
             given: node.to_string(),
@@ -50,21 +46,21 @@ pub(super) fn run(
         });
     }
 
-    let (trace, until) = trace_until(&mut subject, more)?;
+    let (trace, until) = trace_until(&mut subject, args)?;
     let lines = trace.lines.get(..trace.lines.partition_point(|line| line.i <= until));
     let lines = lines.unwrap_or(&trace.lines);
 
     // Without `--from`, show all events of the chosen node, or otherwise only the last events.
     let from = from.unwrap_or_else(|| {
         let start =
-            if more.node.is_some() { 0 } else { lines.len().saturating_sub(DEFAULT_EVENTS) };
+            if args.node.is_some() { 0 } else { lines.len().saturating_sub(DEFAULT_EVENTS) };
         lines.get(start).map_or(0, |line| line.t)
     });
-    let text = story::closely(&subject.schedule, lines, more.node, from);
+    let text = story::closely(&subject.schedule, lines, args.node, from);
 
-    let shown: Vec<u64> = match more.node {
+    let shown: Vec<u64> = match args.node {
         Some(node) => vec![node],
-        None if more.until.is_some() => (1..=nodes).collect(),
+        None if args.until.is_some() => (1..=nodes).collect(),
         None => Vec::new(),
     };
     let debug = lines.last().and_then(|line| line.rest.get("debug"));
@@ -85,10 +81,10 @@ pub(super) fn run(
 
 /// Runs `subject`, and returns its trace and the number of the last event to show. With `--node` or
 /// `--until`, that event has the debug output of the nodes.
-fn trace_until(subject: &mut Subject, more: &ReplayMore) -> Result<(Trace, u64), CliError> {
+fn trace_until(subject: &mut Subject, args: &ReplayArgs) -> Result<(Trace, u64), CliError> {
     let mut trace = super::explain::traced(subject);
     let last = trace.lines.last().map_or(0, |line| line.i);
-    let until = more.until.unwrap_or(last);
+    let until = args.until.unwrap_or(last);
     if until > last {
         return Err(CliError::BadValue {
             what: "--until".to_owned(),
@@ -97,7 +93,7 @@ fn trace_until(subject: &mut Subject, more: &ReplayMore) -> Result<(Trace, u64),
         });
     }
 
-    if more.node.is_some() || more.until.is_some() {
+    if args.node.is_some() || args.until.is_some() {
         // Run again, because the debug output of a process can be captured only during the run.
         subject.options.look_at = Some(until);
         trace = super::explain::traced(subject);

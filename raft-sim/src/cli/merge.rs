@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use raft_json::Value;
+use raft_json::{Value, json};
 
 use super::{
     args::MergeArgs,
@@ -21,10 +21,8 @@ use crate::{
     files,
     fuzz::finding::{self, Finding},
     report::{
-        account::Account,
-        json,
-        merge::{self, Part},
-        read::{self, Report},
+        Report,
+        merge::{self, Part, Whole},
     },
     story::words,
 };
@@ -44,52 +42,37 @@ pub(super) fn run(args: &MergeArgs) -> Result<Exit, CliError> {
         path: mismatch.name.into(),
         why: mismatch.why,
     };
-    let Some(mut merged) = merge::merge(parts).map_err(mismatch)? else { return Ok(Exit::Vacuous) };
+    let Some(Whole { mut report, repeated }) = merge::merge(parts).map_err(mismatch)? else {
+        return Ok(Exit::Vacuous);
+    };
 
     let copied = match &args.out {
         Some(out) => {
             files::can_be_folder(out)?;
-            merged.result.findings.copy_files(&out.join(FINDINGS))
+            report.result.findings.copy_files(&out.join(FINDINGS))
         }
         None => Ok(()),
     };
     if !args.output.quiet {
-        let repeated = match merged.repeated {
+        let repeated = match repeated {
             0 => String::new(),
             repeated => format!(", of which {repeated} added no new seeds"),
         };
         print::note(&format!("merged {}{repeated}", words::count(paths.len() as u64, "report")));
     }
 
-    let program = program();
-    let account = Account {
-        subject: &merged.subject,
-        asked: &merged.asked,
-        result: &merged.result,
-        missing: &merged.missing,
-        corpus: None,
-        wall_ms: merged.wall_ms,
-        program: &program,
-    };
-    let report = json::of(&account);
+    report.program = program();
     let publish = CiReporter::new(args.junit.as_deref());
     let mut output_errors = OutputErrors::default();
-    fuzz::print_reports(
-        &account,
-        &report,
-        &publish,
-        &args.output,
-        args.details,
-        &mut output_errors,
-    );
+    fuzz::print_reports(&report, &publish, &args.output, args.details, &mut output_errors);
 
     // Write the report only after printing the result, in case writing fails.
     let written = copied.and_then(|()| match &args.out {
-        Some(out) => place::claim(out, &report).map(drop),
+        Some(out) => place::claim(out, &json!(report)).map(drop),
         None => Ok(()),
     });
     output_errors.record(written);
-    Ok(output_errors.exit(account.exit()))
+    Ok(output_errors.exit(report.exit()))
 }
 
 /// Expands the `arguments` into a sorted list of report files.
@@ -158,7 +141,7 @@ fn child_command(report: &str) -> Option<String> {
 fn part(path: &Path) -> Result<Part, CliError> {
     let malformed = |why| CliError::Malformed { path: path.to_path_buf(), why };
     let text = files::read(path)?;
-    let mut report: Report = read::read(&text).map_err(malformed)?;
+    let mut report = Report::read(&text).map_err(malformed)?;
     let child = child_command(&text);
     if let Some(child) = &child {
         finding::set_child_command(child);
@@ -184,7 +167,7 @@ fn part(path: &Path) -> Result<Part, CliError> {
         .filter_map(|finding| Some((finding.fingerprint, *finding.seeds.first()?)))
         .collect();
     for (fingerprint, seed) in missing {
-        findings.add_unwritten(fingerprint, report.subject.again_with(seed, child.as_deref()));
+        findings.add_unwritten(fingerprint, report.subject.again(seed, child.as_deref()));
     }
     Ok(Part { name: path.display().to_string(), report })
 }

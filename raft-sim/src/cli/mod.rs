@@ -48,8 +48,8 @@ mod zoo;
 
 use std::process::ExitCode;
 
-use args::{Command, LaterCommand};
-use clap::{ArgMatches, FromArgMatches, Subcommand};
+use args::Command;
+use clap::FromArgMatches;
 
 use crate::{
     error::{self, CliError},
@@ -117,7 +117,7 @@ fn parse_and_run(mut systems: Vec<System>) -> Result<Exit, clap::Error> {
     if args::command_line(&matches).is_some() && !handles_signals {
         interrupt::exit_on_first_signal();
     }
-    Ok(dispatch(&systems, &matches)?.unwrap_or_else(report_error))
+    Ok(dispatch(&systems, &Command::from_arg_matches(&matches)?).unwrap_or_else(report_error))
 }
 
 fn report_error(error: CliError) -> Exit {
@@ -125,33 +125,19 @@ fn report_error(error: CliError) -> Exit {
     error.exit()
 }
 
-/// Runs the command that `matches` selects. The outer error comes from clap.
-fn dispatch(
-    systems: &[System],
-    matches: &ArgMatches,
-) -> Result<Result<Exit, CliError>, clap::Error> {
-    if matches.subcommand_name().is_some_and(LaterCommand::has_subcommand) {
-        let LaterCommand::Scenarios(args) = LaterCommand::from_arg_matches(matches)?;
-        return Ok(scenarios::run(systems, &args));
-    }
-
-    Ok(match &Command::from_arg_matches(matches)? {
-        Command::Run(args) => {
-            let more: args::RunMore = args::more(matches)?;
-            match &more.script {
-                Some(path) => script::run(systems, args, path, more.bless),
-                None => run::run(systems, args),
-            }
-        }
-        Command::Fuzz(args) => fuzz::run(systems, args, &args::more(matches)?),
-        Command::Replay(args) => {
-            let more: args::ReplayMore = args::more(matches)?;
-            match more.branch {
-                Some(event) => branch::run(systems, args, event),
-                None if more.looks() => inspect::run(systems, args, &more),
-                None => replay::run(systems, args),
-            }
-        }
+fn dispatch(systems: &[System], command: &Command) -> Result<Exit, CliError> {
+    match command {
+        Command::Run(args) => match &args.script {
+            Some(path) => script::run(systems, args, path, args.bless),
+            None => run::run(systems, args),
+        },
+        Command::Fuzz(args) => fuzz::run(systems, args),
+        Command::Replay(args) => match args.branch {
+            Some(event) => branch::run(systems, args, event),
+            None if args.looks() => inspect::run(systems, args),
+            None => replay::run(systems, args),
+        },
+        Command::Scenarios(args) => scenarios::run(systems, args),
         Command::Shrink(args) => shrink::run(systems, args),
         Command::Explain(args) => explain::run(systems, args),
         Command::Diff(args) => diff::run(systems, args),
@@ -167,7 +153,7 @@ fn dispatch(
         Command::Bench(args) => bench::run(systems, args),
         Command::Zoo(args) => zoo::run(args),
         Command::Digest(args) => doctor::digests(systems, args),
-    })
+    }
 }
 
 /// Returns the name by which this program was invoked, for use in suggested commands.

@@ -46,7 +46,7 @@ const SHIPPED: &[(&str, &str)] = shipped![
 
 /// Arguments of `raft-sim scenarios`.
 #[derive(Clone, Debug, Args)]
-pub(super) struct ScenariosArgs {
+pub struct ScenariosArgs {
     /// Raft implementation to test (default: the first system built into this program).
     #[arg(long, env = "RAFT_SIM_SYSTEM", value_name = "NAME")]
     system: Option<String>,

@@ -173,7 +173,8 @@ pub(super) fn run(
         LoadedScript::new(&text, &overrides, &system).map_err(|why| malformed(path, &why))?;
     if has_test_runner
         && script.fits_test_runner
-        && let Some(why) = script.unsimulated(&system)
+        && let Some(why) =
+            script.unsimulated(&system.without_rules(&resolve::rules(&args.plan.without_oracle)?))
     {
         return job.on_test_runner(&file, &why);
     }

@@ -73,7 +73,7 @@ fn shrink(
     interrupt: Interrupt,
 ) -> Result<Exit, CliError> {
     let Subject { system, options, .. } = subject;
-    let Failure { cause, reason, fingerprint, event, node, schedule, .. } = failure;
+    let Failure { cause, fingerprint, event, node, schedule, .. } = failure;
     let directory = args
         .out
         .clone()
@@ -97,7 +97,7 @@ fn shrink(
     }
 
     if !args.output.quiet {
-        let rule = cause.rule_id(&reason);
+        let rule = cause.id();
         let size = Size::of(&schedule);
         print::note(&format!("{} breaks {rule} [{fingerprint}] with {size}", subject.name));
     }
@@ -117,10 +117,10 @@ fn shrink(
 
     let saved = (!output_errors.any()).then(|| file.display().to_string());
     if args.output.json {
-        let mut value = shrunk.to_json();
+        let mut value = raft_json::json!(shrunk);
         value["fingerprint"] = fingerprint.to_string().into();
         value["oracle"] = cause.group_id().into();
-        value["rule"] = cause.rule_id(&reason).into();
+        value["rule"] = cause.id().into();
         value["schedule"] = saved.into();
         print::result(&format!("{value:#}"))?;
     } else {

@@ -54,9 +54,11 @@ pub(super) fn read(path: &Path) -> Result<RunFile, CliError> {
     let is_trace = files::decode(&bytes).is_ok_and(|text| names_trace(&text))
         || path.extension().is_some_and(|ending| ending == "jsonl");
     if is_trace {
-        return Ok(RunFile::Trace(Box::new(
-            read_trace(&bytes).map_err(|error| malformed(&error))?,
-        )));
+        let trace = read_trace(&bytes).map_err(|error| malformed(&error))?;
+        if let Some(schedule) = &trace.header.schedule {
+            warn(path, &schedule.dropped);
+        }
+        return Ok(RunFile::Trace(Box::new(trace)));
     }
 
     let (schedule, hand_written) = parse_with_origin(path, &bytes)?;
@@ -90,6 +92,7 @@ fn parse_with_origin(
         CliError::Malformed { path: path.to_owned(), why: format!("{error}{advice}") }
     })?;
 
+    warn(path, &schedule.dropped);
     let hand_written = HandWritten::check(bytes, &schedule)
         .map_err(|why| CliError::Malformed { path: path.to_owned(), why })?;
     Ok((schedule, hand_written))
@@ -97,7 +100,11 @@ fn parse_with_origin(
 
 /// Prints a warning for each field of the schedule from `path` that this release ignores.
 pub(super) fn warn_of_misspellings(path: &Path, schedule: &Schedule) {
-    for warning in spelling::warnings(schedule) {
+    warn(path, &spelling::warnings(schedule));
+}
+
+fn warn(path: &Path, warnings: &[String]) {
+    for warning in warnings {
         print::note(&format!("raft-sim: warning: `{}`: {warning}", path.display()));
     }
 }

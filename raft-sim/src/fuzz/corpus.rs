@@ -13,6 +13,7 @@ use std::{
 };
 
 use raft_json::Value;
+use serde::Serialize;
 
 use super::{
     Campaign,
@@ -45,22 +46,22 @@ const FLAG: &str = "--corpus";
 const REACHED: &str = "reached";
 
 /// The statistics of a corpus during one fuzz campaign.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Score {
+    /// The current number of schedules in the corpus.
+    pub schedules: u64,
     /// The number of schedules replayed.
     pub replayed: u64,
+    /// The number of schedules whose replay failed.
+    pub failed: u64,
     /// The number of coverage points that the replayed schedules originally reached, summed over
     /// the schedules.
     pub kept_for: u64,
     /// How many of those coverage points the schedules still reach.
     pub reached: u64,
-    /// The number of schedules whose replay failed.
-    pub failed: u64,
     /// The number of schedules that this fuzz campaign added.
     pub added: u64,
-    /// The current number of schedules in the corpus.
-    pub schedules: u64,
 }
 
 /// A failure with the path of its schedule, or `None` if there is no failure to report.
@@ -140,7 +141,7 @@ impl Corpus {
             self.hand_written.push((self.stored.len(), marker));
         }
 
-        for warning in spelling::warnings(&schedule) {
+        for warning in schedule.dropped.iter().chain(&spelling::warnings(&schedule)) {
             self.warnings.push(format!("`{}`: {warning}", path.display()));
         }
         self.stored.push((path, schedule));

@@ -64,6 +64,7 @@ use known::Known;
 pub(crate) use pool::watched;
 use pool::{RunStatus, StopReason};
 use recipe::Recipe;
+use serde::{Deserialize, Serialize};
 use trial::{Ended, Failure, Trial};
 
 use crate::{error::CliError, exit::Exit, fuzz::summary::Summary, outcome::RunOptions};
@@ -121,14 +122,29 @@ pub trait Watch {
 }
 
 /// The reason why a fuzz campaign stopped before its last seed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Stop {
     /// The time limit expired.
     Time,
     /// The maximum number of findings was reached, or a run hung.
     Findings,
-    /// A signal arrived. The value is the corresponding exit code.
-    Signal(Exit),
+    /// SIGINT arrived.
+    Sigint,
+    /// SIGTERM arrived.
+    Sigterm,
+}
+
+impl Stop {
+    /// Returns the exit code of the signal that stopped the fuzz campaign, if one did.
+    #[must_use]
+    pub const fn signal(self) -> Option<Exit> {
+        match self {
+            Self::Time | Self::Findings => None,
+            Self::Sigint => Some(Exit::Interrupted),
+            Self::Sigterm => Some(Exit::Terminated),
+        }
+    }
 }
 
 /// The partial or final result of a fuzz campaign.
@@ -201,7 +217,7 @@ impl CampaignResult {
         raise_if(summary.diverged > 0, Exit::Nondeterminism);
         raise_if(!self.vacuous.is_empty(), Exit::Vacuous);
 
-        if let Some(Stop::Signal(signal)) = self.stopped {
+        if let Some(signal) = self.stopped.and_then(Stop::signal) {
             exit = exit.worse(signal);
         }
         exit
@@ -245,7 +261,7 @@ pub fn run_with(
         // All runs finished, so the fuzz campaign did not stop early.
         result.stopped = None;
     }
-    if campaign.gate && !matches!(result.stopped, Some(Stop::Signal(_))) {
+    if campaign.gate && !matches!(result.stopped, Some(Stop::Sigint | Stop::Sigterm)) {
         result.vacuous = gate::judge(&result.summary);
     }
     Ok(result)
@@ -350,7 +366,9 @@ impl Runner<'_> {
         match self.result.stopped {
             _ if error.is_some() => ControlFlow::Break(StopReason::Enough),
             Some(Stop::Findings) => ControlFlow::Break(StopReason::Enough),
-            Some(Stop::Time | Stop::Signal(_)) => ControlFlow::Break(StopReason::Interrupted),
+            Some(Stop::Time | Stop::Sigint | Stop::Sigterm) => {
+                ControlFlow::Break(StopReason::Interrupted)
+            }
             None => ControlFlow::Continue(()),
         }
     }

@@ -291,39 +291,11 @@ pub fn nanoseconds(text: &str) -> Option<u64> {
         return text.parse().ok();
     }
 
-    let mut sum: u64 = 0;
-    let mut rest = text;
-    while !rest.is_empty() {
-        let (number, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '.')?);
-        let after = after.trim_start();
-        let end = after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len());
-        let (unit, after) = after.split_at(end);
-        sum = sum.checked_add(in_units(number, unit)?)?;
-        rest = after.trim_start();
-    }
-    Some(sum)
-}
-
-/// Converts the decimal `number` in `unit` to nanoseconds. Returns `None` unless the result is a
-/// whole number.
-fn in_units(number: &str, unit: &str) -> Option<u64> {
-    let unit: u64 = match unit {
-        "ns" => 1,
-        "us" | "µs" => 1_000,
-        "ms" => 1_000_000,
-        "s" => 1_000_000_000,
-        "m" | "min" => 60_000_000_000,
-        "h" => 3_600_000_000_000,
-        _ => return None,
-    };
-
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
-    let scale = 10_u64.checked_pow(u32::try_from(fraction.len()).ok()?)?;
-    let scaled_ns = fraction.parse::<u64>().ok()?.checked_mul(unit)?;
-    if !scaled_ns.is_multiple_of(scale) {
+    // `5M` would mean five months, but is far more likely a slip for `5m`.
+    if text.contains('M') {
         return None;
     }
-    whole.parse::<u64>().ok()?.checked_mul(unit)?.checked_add(scaled_ns / scale)
+    u64::try_from(humantime::parse_duration(text).ok()?.as_nanos()).ok()
 }
 
 #[cfg(test)]
@@ -341,7 +313,7 @@ mod tests {
         {
             assert_eq!(nanoseconds(&units::time(time)), Some(time), "a printed time must parse");
         }
-        for bad in ["", "ms", "1.5", "1..5s", ".s", "1.s", "0.5ns", "1d", "5 s 3", "99999999999h"] {
+        for bad in ["", "ms", "1.5", "1..5s", ".s", "1.s", "0.5ns", "5M", "5 s 3", "99999999999h"] {
             assert_eq!(nanoseconds(bad), None, "{bad}");
         }
     }

@@ -5,8 +5,11 @@
 
 use core::{fmt, ops::Range};
 
+use serde::{Deserialize, Serialize};
+
 /// A set of seeds, stored as sorted half-open intervals that neither overlap nor touch.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "Vec<[u64; 2]>", try_from = "Vec<[u64; 2]>")]
 pub struct SeedSet {
     intervals: Vec<Range<u64>>,
 }
@@ -84,6 +87,29 @@ impl SeedSet {
     #[must_use]
     pub fn intervals(&self) -> &[Range<u64>] {
         &self.intervals
+    }
+}
+
+impl From<SeedSet> for Vec<[u64; 2]> {
+    fn from(seeds: SeedSet) -> Self {
+        seeds.intervals.iter().map(|interval| [interval.start, interval.end]).collect()
+    }
+}
+
+impl TryFrom<Vec<[u64; 2]>> for SeedSet {
+    type Error = String;
+
+    fn try_from(intervals: Vec<[u64; 2]>) -> Result<Self, String> {
+        let mut seeds = Self::default();
+        for [start, end] in intervals {
+            if start >= end {
+                return Err(format!(
+                    "the range of seeds [{start}, {end}] does not end after its start"
+                ));
+            }
+            seeds.add_range(start..end);
+        }
+        Ok(seeds)
     }
 }
 

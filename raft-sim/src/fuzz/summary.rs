@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::{
     fuzz::{
@@ -27,7 +27,7 @@ use crate::{
 const EXCUSES_MAX: usize = 20;
 
 /// The totals for one kind of fault, such as message loss, over all runs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AxisSum {
     /// The number of runs in which this kind of fault was enabled.
     pub on: u64,
@@ -38,7 +38,7 @@ pub struct AxisSum {
 }
 
 /// The number of runs by the way in which their linearizability check ended.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinSum {
     /// The runs in which the log order was verified as a linearization.
     pub witness: u64,

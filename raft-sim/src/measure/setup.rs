@@ -14,7 +14,7 @@ use crate::{
     random::stream::{Purpose, Stream},
     schedule::{Fault, Schedule, TimedFault, plan::Plan, quiet, swarm},
     system::System,
-    trace::{document::read_edited_schedule, error::ReadError, spelling::nearest},
+    trace::{document::read_edited_schedule, error::ReadError},
     units::Ns,
 };
 
@@ -374,8 +374,10 @@ fn explain(error: &RecipeError, plan: &Plan) -> CliError {
 
             // People often omit the section, as in `pre_vote`.
             let in_section = known.iter().find(|name| name.ends_with(&format!(".{path}")));
-            let names = known.iter().map(String::as_str);
-            let meant = in_section.map(String::as_str).or_else(|| nearest(path, names));
+            let given = format!("{path:.60}").to_lowercase();
+            let similarity = |name: &str| strsim::jaro_winkler(&given, name);
+            let nearest = known.iter().max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
+            let meant = in_section.or(nearest).map(String::as_str);
             let why = format!("is unknown; the nearest is `{}`", meant.unwrap_or_default());
             CliError::BadParameter { name: path.clone(), why }
         }

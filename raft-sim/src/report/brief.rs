@@ -5,13 +5,10 @@
 
 use core::fmt::Write;
 
-use super::account::{self, Account, Subject};
+use super::{Report, Subject};
 use crate::{
     exit::Exit,
-    fuzz::{
-        Campaign, CampaignResult, finding::Finding, kin::Group, known::Muted, summary::Summary,
-        trial::Cause,
-    },
+    fuzz::{finding::Finding, kin::Group, known::Muted, summary::Summary, trial::Cause},
     oracle::{
         Rule,
         coverage::{Point, Purpose},
@@ -40,7 +37,7 @@ macro_rules! line {
 /// Returns the clause that describes `finding` after "in N of M runs".
 fn broken(finding: &Finding) -> &'static str {
     match &finding.cause {
-        Cause::Oracle(oracle) => describe(Rule::broken_by(*oracle, &finding.reason)).broken,
+        Cause::Oracle(rule) => describe(*rule).broken,
         Cause::Panic(crash) if crash.hangs() => "the system hung",
         Cause::Panic(_) => "the system panicked",
     }
@@ -59,31 +56,25 @@ pub(super) fn grouped(number: u64) -> String {
     text
 }
 
-/// Returns the short summary of an unsharded fuzz campaign that ran in this process.
+/// Returns the short summary of `report`.
 #[must_use]
-pub fn block(campaign: &Campaign, result: &CampaignResult, wall_ms: u64, program: &str) -> String {
-    account::render_campaign(campaign, result, wall_ms, program, of)
-}
-
-/// Returns the short summary of `account`.
-#[must_use]
-pub fn of(account: &Account<'_>) -> String {
-    let exit = account.exit();
-    let result = account.result;
+pub fn of(report: &Report) -> String {
+    let exit = report.exit();
+    let result = &report.result;
 
     let mut text = String::new();
-    failures(&mut text, account);
-    statistics(&mut text, account);
+    failures(&mut text, report);
+    statistics(&mut text, report);
 
     let detail = match exit {
         Exit::Clean if result.findings.known().occurred().next().is_some() => {
             ": only known findings occurred"
         }
-        Exit::Clean if account.subject.without_oracle.is_empty() => ": no rule was broken",
+        Exit::Clean if report.subject.without_oracle.is_empty() => ": no rule was broken",
         Exit::Clean => ": no enabled rule was broken",
         _ => "",
     };
-    let ending = account.ending();
+    let ending = report.ending();
     line!(text, "\nResult: {}{detail}{ending}. Use --details for full statistics.", exit.name());
     text
 }
@@ -104,8 +95,8 @@ pub(super) fn headline(group: &Group<'_>, runs: u64) -> String {
     }
 }
 
-fn failures(text: &mut String, account: &Account<'_>) {
-    let result = account.result;
+fn failures(text: &mut String, report: &Report) {
+    let result = &report.result;
     let findings = result.findings.ranked_groups();
     let shown = findings.partition_point(|group| !group.first.is_stall()).max(FINDINGS_SHOWN);
 
@@ -121,7 +112,7 @@ fn failures(text: &mut String, account: &Account<'_>) {
         if !correlations.is_empty() {
             line!(text, "  occurs {}", correlations.join("; "));
         }
-        line!(text, "  reproduce with: {}\n", result.findings.command(finding, account.program));
+        line!(text, "  reproduce with: {}\n", result.findings.command(finding, &report.program));
     }
     if findings.len() > shown {
         let more = findings.len() - shown;
@@ -137,7 +128,7 @@ fn failures(text: &mut String, account: &Account<'_>) {
     for muted in &known {
         let Muted { fingerprint, why, .. } = muted;
         let count = grouped(muted.count);
-        let corpus = known_in_corpus(result, muted);
+        let corpus = known_in_corpus(muted);
         line!(text, "KNOWN: {fingerprint} in {count} of {} runs{corpus}: {why}", grouped(runs));
     }
     if !known.is_empty() {
@@ -147,20 +138,20 @@ fn failures(text: &mut String, account: &Account<'_>) {
     if let Some((seed, divergence)) = result.divergences.first() {
         line!(text, "NOT DETERMINISTIC: two runs of seed {seed} differ at {divergence}\n");
     }
-    text.push_str(&campaign_problems(account));
+    text.push_str(&campaign_problems(report));
 }
 
 /// Returns the words that follow the number of runs of `muted`, if it has also matched in the corpus.
-pub(super) fn known_in_corpus(result: &CampaignResult, muted: &Muted) -> String {
-    match result.findings.muted_details(muted).schedules {
+pub(super) fn known_in_corpus(muted: &Muted) -> String {
+    match muted.schedules {
         0 => String::new(),
         count => format!(" and {} of the corpus", words::count(count, "schedule")),
     }
 }
 
 /// Lists the first internal error, the missing shards and the first gaps in coverage.
-pub(crate) fn campaign_problems(account: &Account<'_>) -> String {
-    let result = account.result;
+pub(crate) fn campaign_problems(report: &Report) -> String {
+    let result = &report.result;
     let mut text = String::new();
     if let Some(why) = &result.summary.first_internal {
         let failed = grouped(result.summary.internal);
@@ -169,10 +160,10 @@ pub(crate) fn campaign_problems(account: &Account<'_>) -> String {
             "INTERNAL ERROR: the simulator failed in {failed} runs; the first error was: {why}\n"
         );
     }
-    for missing in account.missing {
+    for missing in &report.missing {
         line!(text, "MISSING: {missing}\n");
     }
-    for shortfall in result.shortfalls().take(SHORTFALLS_SHOWN) {
+    for shortfall in result.vacuous.iter().take(SHORTFALLS_SHOWN) {
         line!(text, "INSUFFICIENT COVERAGE: {shortfall}\n");
     }
     text
@@ -233,9 +224,9 @@ const INJECTED: &[(&str, &[AxisLabel])] = &[
     ),
 ];
 
-fn statistics(text: &mut String, account: &Account<'_>) {
-    let Account { subject, wall_ms, .. } = *account;
-    let summary = &account.result.summary;
+fn statistics(text: &mut String, report: &Report) {
+    let Report { ref subject, wall_ms, .. } = *report;
+    let summary = &report.result.summary;
     let seeds = if summary.runs == 0 { "none".to_owned() } else { summary.seeds.to_string() };
     line!(
         text,
@@ -251,7 +242,7 @@ fn statistics(text: &mut String, account: &Account<'_>) {
     clients(text, summary);
     coverage(text, summary);
     checks(text, subject, summary);
-    corpus(text, account);
+    corpus(text, report);
 }
 
 /// Appends the numbers of injected faults, one row for each heading of [`INJECTED`].
@@ -320,8 +311,8 @@ fn checks(text: &mut String, subject: &Subject, summary: &Summary) {
     );
 }
 
-fn corpus(text: &mut String, account: &Account<'_>) {
-    if let Some(corpus) = account.corpus {
+fn corpus(text: &mut String, report: &Report) {
+    if let Some(corpus) = report.corpus {
         line!(
             text,
             "  {:<10} {} schedules replayed, which still hit {} of their {} coverage points; {} \

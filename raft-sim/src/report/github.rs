@@ -3,7 +3,9 @@
 //! Failure messages come from the system under test, so they are escaped wherever they appear. A
 //! panic message can therefore never act as a workflow command or as markup.
 
-use super::{account::Account, brief};
+use quick_xml::escape::partial_escape;
+
+use super::{Report, brief};
 use crate::{
     escape::neutralised,
     fuzz::{kin::Group, trial::Cause},
@@ -21,10 +23,10 @@ const OMISSION: &str = "\nThe rest does not fit into the step summary; see the l
 /// Returns the workflow commands that create error annotations, one per line. The result is empty
 /// if there is nothing to report.
 #[must_use]
-pub fn annotations(account: &Account<'_>) -> String {
-    let result = account.result;
+pub fn annotations(report: &Report) -> String {
+    let result = &report.result;
     let findings = result.findings.ranked_groups();
-    let mut errors: Vec<String> = findings.iter().map(|group| annotation(account, group)).collect();
+    let mut errors: Vec<String> = findings.iter().map(|group| annotation(report, group)).collect();
     if let Some((seed, divergence)) = result.divergences.first() {
         let message = format!("two runs of seed {seed} differ at {divergence}");
         errors.push(error("", "not deterministic", &message));
@@ -32,7 +34,7 @@ pub fn annotations(account: &Account<'_>) -> String {
     if let Some(why) = &result.summary.first_internal {
         errors.push(error("", "internal error in the simulator", why));
     }
-    errors.extend(account.lacks().map(|shortfall| error("", "insufficient coverage", &shortfall)));
+    errors.extend(report.lacks().map(|shortfall| error("", "insufficient coverage", &shortfall)));
 
     let more = errors.len().saturating_sub(ANNOTATIONS_MAX);
     if more > 0 {
@@ -43,7 +45,7 @@ pub fn annotations(account: &Account<'_>) -> String {
     errors.join("\n")
 }
 
-fn annotation(account: &Account<'_>, group: &Group<'_>) -> String {
+fn annotation(report: &Report, group: &Group<'_>) -> String {
     let finding = group.first;
     // Attach a panic to its source line if the path is relative to the repository.
     let location = match &finding.cause {
@@ -54,18 +56,18 @@ fn annotation(account: &Account<'_>, group: &Group<'_>) -> String {
     };
     let title = format!("{} [{}]", finding.rule_id(), finding.fingerprint);
 
-    let mut message = brief::headline(group, account.result.summary.runs);
+    let mut message = brief::headline(group, report.result.summary.runs);
     message.push('\n');
     message.push_str(&truncated(&finding.reason));
     if let Some(also) = group.told() {
         message.push_str(&format!("\n{also}"));
     }
-    let correlations = account.result.findings.rates().told(finding.fingerprint);
+    let correlations = report.result.findings.rates().told(finding.fingerprint);
     if !correlations.is_empty() {
         message.push_str(&format!("\noccurs {}", correlations.join("; ")));
     }
 
-    let command = account.result.findings.command(finding, account.program);
+    let command = report.result.findings.command(finding, &report.program);
     error(&location, &title, &format!("{message}\nreproduce with: {command}"))
 }
 
@@ -93,16 +95,10 @@ pub fn harmless(text: &str) -> String {
     neutralised(text)
 }
 
-/// Returns the step summary in Markdown. `text` is the terminal summary, which is included in a
-/// collapsed section.
-#[must_use]
-pub fn summary(account: &Account<'_>, text: &str) -> String {
-    summary_after(account, text, 0)
-}
-
-/// Returns as much of the [`summary`] as fits after the `used` bytes that the step has written.
-pub(crate) fn summary_after(account: &Account<'_>, text: &str, used: u64) -> String {
-    fitted(summary_parts(account, text), SUMMARY_BYTES_MAX.saturating_sub(used))
+/// Returns the Markdown for the summary page of a job step, as far as it fits after the `used` bytes
+/// that the step has written. `text` is the report as it was printed.
+pub(crate) fn summary_after(report: &Report, text: &str, used: u64) -> String {
+    fitted(summary_parts(report, text), SUMMARY_BYTES_MAX.saturating_sub(used))
 }
 
 /// Joins the leading `parts` that fit into `room` bytes.
@@ -119,17 +115,17 @@ fn fitted(parts: Vec<String>, room: u64) -> String {
 }
 
 /// Returns the summary in parts, after each of which it may end.
-fn summary_parts(account: &Account<'_>, text: &str) -> Vec<String> {
-    let Account { result, subject, .. } = *account;
+fn summary_parts(report: &Report, text: &str) -> Vec<String> {
+    let Report { result, subject, .. } = report;
     let runs = result.summary.runs;
     let mut parts = vec![format!(
         "### {}: {}\n\nSimulated {} runs of {} {}{}\n",
         escape_markdown(&subject.system),
-        account.exit().name(),
+        report.exit().name(),
         brief::grouped(runs),
         escape_markdown(&subject.system),
         escape_markdown(&subject.system_version),
-        account.ending(),
+        report.ending(),
     )];
 
     if !result.findings.list().is_empty() {
@@ -151,10 +147,10 @@ fn summary_parts(account: &Account<'_>, text: &str) -> Vec<String> {
             brief::grouped(group.count_of_rule()),
             escape_markdown(&seed),
             escape_markdown(&result.findings.rates().told(finding.fingerprint).join("; ")),
-            escape_markdown(&result.findings.command(finding, account.program)),
+            escape_markdown(&result.findings.command(finding, &report.program)),
         ));
     }
-    for shortfall in account.lacks() {
+    for shortfall in report.lacks() {
         parts.push(format!(
             "\nInsufficient coverage: {}\n",
             escape_markdown(&truncated(&shortfall))
@@ -164,7 +160,7 @@ fn summary_parts(account: &Account<'_>, text: &str) -> Vec<String> {
     let lines: Vec<String> = neutralised(text).lines().map(truncated).collect();
     parts.push(format!(
         "\n<details><summary>Faults and coverage</summary>\n\n<pre>{}</pre>\n</details>\n\n",
-        escape_html(&lines.join("\n"))
+        partial_escape(lines.join("\n"))
     ));
     parts
 }
@@ -191,13 +187,9 @@ fn escape_markdown(text: &str) -> String {
     page
 }
 
-fn escape_html(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{OMISSION, escape_html, escape_markdown, escape_property, fitted};
+    use super::{OMISSION, escape_markdown, escape_property, fitted};
 
     #[test]
     fn untrusted_text_cannot_form_a_command() {
@@ -216,6 +208,5 @@ mod tests {
     #[test]
     fn untrusted_text_cannot_form_markup() {
         assert_eq!(escape_markdown("a|b *c* <d>\n"), "a&#124;b &#42;c&#42; &#60;d&#62; ");
-        assert_eq!(escape_html("</pre>&"), "&lt;/pre&gt;&amp;");
     }
 }

@@ -10,9 +10,9 @@ use quick_xml::{
     events::{BytesDecl, BytesText, Event},
 };
 
-use super::{account::Account, brief, rate::seconds};
+use super::{Report, brief, rate::seconds};
 use crate::{
-    fuzz::{CampaignResult, Stop, finding::Finding, gate, kin::Group},
+    fuzz::{CampaignResult, Stop, finding::Finding, gate, kin::Group, known::Muted},
     oracle::Rule,
 };
 
@@ -59,23 +59,23 @@ impl<'a> Child<'a> {
     }
 }
 
-/// Returns the JUnit XML document for `account`.
+/// Returns the JUnit XML document for `report`.
 ///
 /// # Errors
 /// The XML writer's errors are passed on, but writing to memory does not fail for any input.
-pub fn of(account: &Account<'_>) -> io::Result<String> {
-    let cases = cases(account);
+pub fn of(report: &Report) -> io::Result<String> {
+    let cases = cases(report);
     let count = |wanted: fn(&Outcome) -> bool| {
         cases.iter().filter(|case| wanted(&case.outcome)).count().to_string()
     };
-    let time = seconds(account.wall_ms);
+    let time = seconds(report.wall_ms);
     let tests = cases.len().to_string();
     let skipped = count(|outcome| matches!(outcome, Outcome::Skipped(_)));
     let failures = count(|outcome| matches!(outcome, Outcome::Failed { .. }));
     let errors = count(|outcome| matches!(outcome, Outcome::Error(_)));
     let totals =
         [("tests", &*tests), ("failures", &*failures), ("errors", &*errors), ("time", &*time)];
-    let suite = xml_safe(&format!("raft-sim {}", account.subject.system));
+    let suite = xml_safe(&format!("raft-sim {}", report.subject.system));
 
     let mut xml = Writer::new_with_indent(Vec::new(), ' ', 2);
     xml.write_event(Event::Decl(BytesDecl::new("1.0", Some("UTF-8"), None)))?;
@@ -118,28 +118,28 @@ fn write(xml: &mut Writer<Vec<u8>>, suite: &str, case: &Case) -> io::Result<()> 
     content.map(drop)
 }
 
-fn cases(account: &Account<'_>) -> Vec<Case> {
-    let CampaignResult { summary, findings, .. } = account.result;
+fn cases(report: &Report) -> Vec<Case> {
+    let CampaignResult { summary, findings, .. } = &report.result;
     let mut cases: Vec<Case> =
-        findings.ranked_groups().iter().map(|group| finding_case(account, group)).collect();
+        findings.ranked_groups().iter().map(|group| finding_case(report, group)).collect();
     let mut add = |name: String, outcome| cases.push(Case { name, outcome });
 
     for muted in findings.known().occurred() {
-        let corpus = brief::known_in_corpus(account.result, muted);
+        let corpus = brief::known_in_corpus(muted);
         let why = format!("known finding, seen in {} runs{corpus}: {}", muted.count, muted.why);
         add(format!("known [{}]", muted.fingerprint), Outcome::Skipped(why));
     }
 
     for (oracle, checks) in Rule::GROUPS.iter().zip(&summary.checks) {
-        let name = oracle.name().to_owned();
+        let name = oracle.id().to_owned();
         if findings.list().iter().any(|finding| finding.cause.group_id() == name) {
             continue;
         }
 
-        let has_broken = |muted| findings.muted_details(muted).oracles.contains(&name);
+        let has_broken = |muted: &Muted| muted.oracles.contains(&name);
         let outcome = if findings.known().list().iter().any(has_broken) {
             Outcome::Skipped("broken by a known finding".to_owned())
-        } else if account.subject.is_off(*oracle) {
+        } else if report.subject.is_off(*oracle) {
             Outcome::Skipped("disabled with --without-oracle".to_owned())
         } else if *checks == 0 {
             Outcome::Skipped("no event occurred to which this rule applies".to_owned())
@@ -153,12 +153,12 @@ fn cases(account: &Account<'_>) -> Vec<Case> {
         };
         add(name, outcome);
     }
-    for rule in account.subject.disabled_rules().iter() {
+    for rule in report.subject.disabled_rules().filter(|rule| !rule.is_group()) {
         add(rule.id().to_owned(), Outcome::Skipped("disabled with --without-oracle".to_owned()));
     }
 
-    add("determinism".to_owned(), determinism(account.result));
-    add("sufficient coverage".to_owned(), coverage(account));
+    add("determinism".to_owned(), determinism(&report.result));
+    add("sufficient coverage".to_owned(), coverage(report));
     cases
 }
 
@@ -168,11 +168,11 @@ fn is_twin(finding: &Finding, oracle: Rule) -> bool {
     twin.is_some_and(|twin| twin.group() == oracle)
 }
 
-fn finding_case(account: &Account<'_>, group: &Group<'_>) -> Case {
-    let CampaignResult { summary, findings, .. } = account.result;
+fn finding_case(report: &Report, group: &Group<'_>) -> Case {
+    let CampaignResult { summary, findings, .. } = &report.result;
     let finding = group.first;
 
-    let announcement = finding.announcement(account.program);
+    let announcement = finding.announcement(&report.program);
     let mut details = format!("\n{announcement}\n");
     if let Some(also) = group.told() {
         details.push_str(&format!("{also}\n"));
@@ -182,7 +182,7 @@ fn finding_case(account: &Account<'_>, group: &Group<'_>) -> Case {
         details.push_str(&format!("occurs {}\n", correlations.join("; ")));
     }
     if findings.unwritten(finding).is_some() {
-        let command = findings.command(finding, account.program);
+        let command = findings.command(finding, &report.program);
         details.push_str(&format!(
             "the files of this finding could not be saved; reproduce with: {command}\n"
         ));
@@ -209,24 +209,23 @@ fn determinism(result: &CampaignResult) -> Outcome {
     }
 }
 
-fn coverage(account: &Account<'_>) -> Outcome {
-    let summary = &account.result.summary;
-    let mut problems: Vec<String> = account.lacks().collect();
+fn coverage(report: &Report) -> Outcome {
+    let summary = &report.result.summary;
+    let mut problems: Vec<String> = report.lacks().collect();
     if let Some(why) = &summary.first_internal {
         problems.push(format!("the simulator failed: {why}"));
     }
     if summary.inconclusive > 0 {
         problems.push(format!("{} runs were inconclusive", summary.inconclusive));
     }
-    if let Some(Stop::Signal(_)) = account.result.stopped {
+    if let Some(Stop::Sigint | Stop::Sigterm) = report.result.stopped {
         problems.push(format!("a signal stopped the fuzz campaign after {} runs", summary.runs));
     }
 
-    let is_single_shard =
-        account.asked.parts.as_ref().is_some_and(|parts| parts.numbers.len() == 1);
+    let is_single_shard = report.asked.parts.as_ref().is_some_and(|parts| parts.numbers.len() == 1);
     if !problems.is_empty() {
         Outcome::Error(problems.join("; "))
-    } else if !account.asked.gate {
+    } else if !report.asked.gate {
         Outcome::Skipped("coverage was not checked".to_owned())
     } else if is_single_shard {
         Outcome::Skipped("coverage is checked when the shards are merged".to_owned())

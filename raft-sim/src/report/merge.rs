@@ -10,13 +10,8 @@ use core::fmt;
 use std::collections::BTreeMap;
 
 use self::shards::Shards;
-use super::{
-    account::{Asked, Source, Subject},
-    read::Report,
-};
-use crate::fuzz::{
-    CampaignResult, DIVERGENCES_MAX, finding::Findings, seeds::SeedSet, summary::Summary,
-};
+use super::{Asked, Report, campaign::Source};
+use crate::fuzz::{CampaignResult, DIVERGENCES_MAX, gate, seeds::SeedSet};
 
 /// One report to merge.
 #[derive(Clone, Debug)]
@@ -31,16 +26,8 @@ pub struct Part {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Whole {
-    /// The system and settings that were tested.
-    pub subject: Subject,
-    /// The runs that were requested.
-    pub asked: Asked,
-    /// The combined results.
-    pub result: CampaignResult,
-    /// Descriptions of the shards that are missing or incomplete.
-    pub missing: Vec<String>,
-    /// The wall-clock time in milliseconds, summed over all counted reports.
-    pub wall_ms: u64,
+    /// The combined report.
+    pub report: Report,
     /// The number of reports that were not counted, because other reports cover all their seeds.
     pub repeated: usize,
 }
@@ -93,22 +80,8 @@ pub fn merge(mut parts: Vec<Part>) -> Result<Option<Whole>, Apart> {
     }
     check_disjoint(&counted)?;
 
-    let mut merged = Whole {
-        asked: asked(&parts),
-        result: CampaignResult {
-            summary: Summary::new(),
-            findings: Findings::default(),
-            divergences: Vec::new(),
-            unconfirmed: 0,
-            vacuous: Vec::new(),
-            stopped: None,
-            complete: false,
-        },
-        missing: Vec::new(),
-        wall_ms: counted.iter().map(|part| part.report.wall_ms).sum(),
-        repeated: redundant.len(),
-        subject,
-    };
+    let mut merged = Report::new(subject, asked(&parts));
+    merged.wall_ms = counted.iter().map(|part| part.report.wall_ms).sum();
     for part in &counted {
         join(&mut merged.result, &part.report.result, Runs::Counted);
     }
@@ -116,7 +89,7 @@ pub fn merge(mut parts: Vec<Part>) -> Result<Option<Whole>, Apart> {
         join(&mut merged.result, &part.report.result, Runs::Redundant);
     }
     finish(&mut merged, distinct_sources(&parts));
-    Ok(Some(merged))
+    Ok(Some(Whole { report: merged, repeated: redundant.len() }))
 }
 
 fn seeds(part: &Part) -> &SeedSet {
@@ -248,11 +221,11 @@ fn sources(part: &Part) -> Vec<Source> {
 
 /// Determines whether the merged result is complete, lists what is missing, and checks its
 /// coverage.
-fn finish(merged: &mut Whole, sources: Vec<Source>) {
-    let Whole { asked, result, missing, .. } = merged;
+fn finish(merged: &mut Report, sources: Vec<Source>) {
+    let Report { asked, result, missing, .. } = merged;
     result.unconfirmed = result.findings.count_unreproduced();
     if asked.gate {
-        result.apply_gate();
+        result.vacuous = gate::judge(&result.summary);
     }
 
     let shards = Shards::of(&sources);

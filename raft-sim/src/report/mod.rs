@@ -4,8 +4,8 @@
 //!
 //! | module | purpose |
 //! | --- | --- |
-//! | `account` | the data from which all reports are generated |
-//! | `json`, `read` | writing and parsing `report.json` |
+//! | `campaign` | the [`Report`] from which all formats are generated |
+//! | `json` | its form in `report.json` |
 //! | `merge` | merging the reports of shards |
 //! | `brief` | the short summary |
 //! | `text` | the detailed tables |
@@ -13,9 +13,9 @@
 //! | `rate` | formatting of rates and durations |
 //! | `view` | one run as an HTML page |
 
-pub mod account;
 #[doc(hidden)]
 pub mod brief;
+mod campaign;
 #[doc(hidden)]
 pub mod github;
 pub mod json;
@@ -23,8 +23,8 @@ pub mod junit;
 pub mod merge;
 #[doc(hidden)]
 pub mod rate;
-pub mod read;
-mod schema;
 pub mod text;
 #[doc(hidden)]
 pub mod view;
+
+pub use campaign::{Asked, Parts, Report, Subject};

@@ -4,12 +4,9 @@
 
 use core::fmt::Write;
 
-use super::{
-    account::{self, Account, Subject},
-    brief,
-};
+use super::{Report, Subject, brief};
 use crate::{
-    fuzz::{Campaign, CampaignResult, summary::Summary},
+    fuzz::summary::Summary,
     oracle::{
         Rule,
         coverage::{Point, Purpose},
@@ -33,23 +30,17 @@ pub fn progress(summary: &Summary, findings: usize, wall_ms: u64) -> String {
     )
 }
 
-/// Returns the detailed report of an unsharded fuzz campaign that ran in this process.
+/// Returns the detailed text of `report`.
 #[must_use]
-pub fn block(campaign: &Campaign, result: &CampaignResult, wall_ms: u64, program: &str) -> String {
-    account::render_campaign(campaign, result, wall_ms, program, of)
-}
-
-/// Returns the detailed report for `account`.
-#[must_use]
-pub fn of(account: &Account<'_>) -> String {
-    let summary = &account.result.summary;
+pub fn of(report: &Report) -> String {
+    let summary = &report.result.summary;
     let mut text = String::new();
-    header(&mut text, account);
+    header(&mut text, report);
     injected(&mut text, summary);
     percentiles(&mut text, summary);
     coverage(&mut text, summary);
-    checked(&mut text, account.subject, summary);
-    findings_and_result(&mut text, account);
+    checked(&mut text, &report.subject, summary);
+    findings_and_result(&mut text, report);
     text
 }
 
@@ -62,9 +53,9 @@ macro_rules! line {
     }};
 }
 
-fn header(text: &mut String, account: &Account<'_>) {
-    let Account { subject, wall_ms, .. } = *account;
-    let summary = &account.result.summary;
+fn header(text: &mut String, report: &Report) {
+    let Report { ref subject, wall_ms, .. } = *report;
+    let summary = &report.result.summary;
     line!(
         text,
         "{} runs of {} {} (profile {}, seeds {}) in {} s: {} runs/s, {} events/s",
@@ -158,11 +149,11 @@ fn coverage(text: &mut String, summary: &Summary) {
 
 fn checked(text: &mut String, subject: &Subject, summary: &Summary) {
     line!(text, "\nRule{:>36}", "checks");
-    for (id, checks) in Rule::GROUPS.iter().zip(&summary.checks) {
-        let off = if subject.is_off(*id) { "  (disabled)" } else { "" };
-        line!(text, "  {:<28} {checks:>9}{off}", id.name());
+    for (group, checks) in Rule::GROUPS.iter().zip(&summary.checks) {
+        let off = if subject.is_off(*group) { "  (disabled)" } else { "" };
+        line!(text, "  {:<28} {checks:>9}{off}", group.id());
     }
-    for rule in subject.disabled_rules().iter() {
+    for rule in subject.disabled_rules().filter(|rule| !rule.is_group()) {
         line!(text, "  {:<28} {:>9}  (disabled)", rule.id(), "-");
     }
 
@@ -196,8 +187,8 @@ fn checked(text: &mut String, subject: &Subject, summary: &Summary) {
     }
 }
 
-fn findings_and_result(text: &mut String, account: &Account<'_>) {
-    let Account { result, program, .. } = *account;
+fn findings_and_result(text: &mut String, report: &Report) {
+    let Report { result, program, .. } = report;
     let findings = result.findings.ranked_groups();
     if !findings.is_empty() {
         let runs = result.summary.failed - result.findings.known().runs();
@@ -227,7 +218,7 @@ fn findings_and_result(text: &mut String, account: &Account<'_>) {
     if !muted.is_empty() {
         line!(text, "\nKnown findings: {} ({} runs)", muted.len(), result.findings.known().runs());
         for known in muted {
-            let corpus = brief::known_in_corpus(result, known);
+            let corpus = brief::known_in_corpus(known);
             line!(text, "  {} {:>6} runs{corpus}  {}", known.fingerprint, known.count, known.why);
         }
     }
@@ -242,8 +233,8 @@ fn findings_and_result(text: &mut String, account: &Account<'_>) {
             result.summary.internal
         );
     }
-    for shortfall in account.lacks() {
+    for shortfall in report.lacks() {
         line!(text, "\nINSUFFICIENT COVERAGE: {shortfall}");
     }
-    line!(text, "\nResult: {}{}", account.exit().name(), account.ending());
+    line!(text, "\nResult: {}{}", report.exit().name(), report.ending());
 }

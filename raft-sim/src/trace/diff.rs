@@ -7,10 +7,12 @@ use core::fmt;
 
 use raft_json::Value;
 
+use serde::{Deserialize, Serialize};
+
 use crate::{explain::evidence, outcome::Line, trace::record::Trace};
 
 /// The first difference between two traces.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Divergence {
     /// The event number, starting at 0.
     pub event: u64,
@@ -20,6 +22,7 @@ pub struct Divergence {
     /// The node of the event, or 0 for none.
     pub node: u64,
     /// The kind of event.
+    #[serde(rename = "kind")]
     pub ev: String,
     /// The path of the first differing field, such as `t`, `n`, `ev` or `view.term`.
     ///

@@ -5,8 +5,6 @@
 //! documented order, with one operation, fault or exception per line, so that two schedules diff
 //! cleanly.
 
-use std::borrow::Cow;
-
 use raft_json::{Map, Value};
 use serde::de::DeserializeOwned;
 
@@ -38,7 +36,8 @@ pub const PLAN_VERSION: u32 = 1;
 /// Returns a [`ReadError`] with the problem and its location if the file is malformed, has another
 /// format or version, or contains an invalid value.
 pub fn read_plan(text: &[u8]) -> Result<PlanFile, ReadError> {
-    let text = &*as_utf8(text);
+    let text = decode("plan", text)?;
+    let text = text.as_bytes();
     let raw = parse_json("plan", text)?;
     check_header(&raw, "plan", PLAN_VERSION, text)
         .map_err(|problem| error_at_start("plan", problem))?;
@@ -74,7 +73,8 @@ pub(crate) fn read_edited_schedule(
     text: &[u8],
     edit: impl FnOnce(&mut Map<String, Value>),
 ) -> Result<Schedule, ReadError> {
-    let text = &*as_utf8(text);
+    let text = decode("schedule", text)?;
+    let text = text.as_bytes();
     let mut original = parse_json("schedule", text)?;
     let dropped = migrate(&mut original);
 
@@ -130,15 +130,6 @@ fn checked_schedule(raw: &Value, dropped: Vec<String>) -> Result<Schedule, Impos
 #[must_use]
 pub fn write_schedule(schedule: &Schedule) -> String {
     layout::format(&schedule_value(schedule))
-}
-
-/// Converts a file that was saved in another encoding. Other content is left for the parser to
-/// reject.
-fn as_utf8(bytes: &[u8]) -> Cow<'_, [u8]> {
-    match files::decode(bytes) {
-        Ok(text) => Cow::Owned(text.into_owned().into_bytes()),
-        Err(_) => Cow::Borrowed(bytes),
-    }
 }
 
 /// Returns the digest of the schedule's compact JSON text.
@@ -203,6 +194,10 @@ fn with_header(artefact: &str, version: Option<u32>, body: Value) -> Value {
         fields.extend(body);
     }
     Value::Object(fields)
+}
+
+fn decode(artefact: &'static str, bytes: &[u8]) -> Result<String, ReadError> {
+    files::decode(bytes).map_err(|message| error_at_start(artefact, Problem::Syntax { message }))
 }
 
 fn parse_json(artefact: &'static str, text: &[u8]) -> Result<Value, ReadError> {

@@ -11,10 +11,7 @@ use raft_lin::formats::datum::Datum;
 use serde::Deserialize;
 
 pub(crate) use self::file_role::FileRole;
-use super::{
-    note::Note,
-    spelling::{self, nearest},
-};
+use super::{note::Note, spelling};
 use crate::{
     files,
     outcome::{Line, RunOutcome, Verdict},
@@ -47,7 +44,9 @@ impl HandWritten {
         }
 
         let lists_faults = fields.get("faults").is_some();
-        let mut mistakes = spelling::mistakes(schedule);
+        let unknown = spelling::unknown_names(schedule);
+        let mut mistakes =
+            Vec::from_iter(unknown.iter().map(|name| format!("{name} is not allowed")));
         // Unlike a `Value`, a `Datum` rejects a field that occurs twice.
         if let Err(error) = raft_json::from_str::<Datum>(&text) {
             mistakes.push(error.to_string());
@@ -97,14 +96,10 @@ impl HandWritten {
 
 fn plan_mistakes(schedule: &Schedule) -> Vec<String> {
     let plan = &schedule.plan;
-    let kinds = || AxisId::ALL.iter().map(|axis| axis.name());
     let mut mistakes = Vec::new();
 
-    if let Some(name) = plan.axes.iter().find(|name| kinds().all(|kind| kind != name.as_str())) {
-        let known = nearest(name, kinds()).unwrap_or_default();
-        mistakes.push(format!(
-            "`plan.axes` has the unknown kind `{name}`; the nearest known kind is `{known}`"
-        ));
+    if let Some(error) = plan.axes.iter().find_map(|name| name.parse::<AxisId>().err()) {
+        mistakes.push(format!("`plan.axes` has the {error}"));
     }
     if let Some(missing) = missing_node(&plan.versions.old, plan.nodes().into()) {
         mistakes.push(format!("`plan.versions.old` {missing}"));

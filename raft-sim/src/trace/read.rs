@@ -5,11 +5,11 @@
 //! checksums, event numbers, digest syntax and footer. Unknown fields are preserved.
 
 use raft_json::{Map, Value};
-use raft_lin::formats::text::decode_unicode;
 use serde::de::DeserializeOwned;
 
 use crate::{
     digest::unhex,
+    files,
     outcome::Line,
     trace::{
         document::{check_header, schedule_of_value, typed, value_hash},
@@ -44,7 +44,7 @@ impl Position {
 pub fn read_trace(bytes: &[u8]) -> Result<Trace, ReadError> {
     // A shell or Git may have changed the encoding or the line endings. Invalid UTF-8 is corruption,
     // and is reported with its position below.
-    let decoded = decode_unicode(bytes);
+    let decoded = files::decode(bytes);
     let bytes = decoded.as_deref().map_or(bytes, str::as_bytes);
 
     let start = Position { line: 1, byte: 0 };

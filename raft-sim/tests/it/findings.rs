@@ -84,13 +84,13 @@ fn one_bug_seen_in_several_situations_is_one_finding() {
 }
 
 #[test]
-fn an_id_mutes_only_its_own_cause_and_a_broad_one_comes_with_a_warning() {
+fn an_id_mutes_only_its_own_cause() {
     let dir = tempfile::tempdir().unwrap();
-    // Both bugs break `leader-completeness`, and earlier versions gave both the ID b5e593ff.
+    // Both bugs break `leader-completeness`.
     let fuzz = |bug: &str| {
         let flags = "--no-vacuity-gate --shrink-events 0 --json --quiet";
-        let legacy_flags = "--profile default --without-oracle vote-up-to-date,commit-own-term";
-        run(dir.path(), &format!("fuzz --system naive+{bug} {flags} {legacy_flags}"))
+        let without_steps = "--profile default --without-oracle vote-up-to-date,commit-own-term";
+        run(dir.path(), &format!("fuzz --system naive+{bug} {flags} {without_steps}"))
     };
     let vote_bug = "vote-without-log --seeds 16..17";
     let commit_bug = "old-term-commit --seeds 17..18";
@@ -98,13 +98,8 @@ fn an_id_mutes_only_its_own_cause_and_a_broad_one_comes_with_a_warning() {
     let id = at(&fuzz(vote_bug).json(), "/findings/0/fingerprint").as_str().unwrap().to_owned();
     fs::write(dir.path().join("known.toml"), format!("{id} = 'known'")).unwrap();
     let muted = fuzz(vote_bug);
-    assert!(muted.code == Some(0) && !muted.err.contains("broad"), "{muted:?}");
-    assert_eq!(at(&fuzz(commit_bug).json(), "/findings/0/rule"), "leader-completeness");
-
-    fs::write(dir.path().join("known.toml"), "b5e593ff = 'known'").unwrap();
-    let muted = fuzz(vote_bug);
     assert_eq!(muted.code, Some(0), "{muted:?}");
-    assert!(muted.err.contains("b5e593ff has a broad ID") && muted.err.contains(&id), "{muted:?}");
+    assert_eq!(at(&fuzz(commit_bug).json(), "/findings/0/rule"), "leader-completeness");
 }
 
 /// Fuzzes `naive` in `dir` without shrinking. `bug_and_seeds` is the name of a bug, followed by flags.
@@ -114,7 +109,7 @@ fn fuzz_naive(dir: &Path, bug_and_seeds: &str) -> CommandOutput {
 }
 
 #[test]
-fn two_stalls_that_shared_an_id_are_muted_one_by_one_and_both_by_that_id() {
+fn two_stalls_without_a_leader_are_muted_one_by_one() {
     let dir = tempfile::tempdir().unwrap();
     let fuzz = |bug: &str| fuzz_naive(dir.path(), bug);
     let mute = |id: &str| fs::write(dir.path().join("known.toml"), format!("{id} = 'known'"));
@@ -125,10 +120,6 @@ fn two_stalls_that_shared_an_id_are_muted_one_by_one_and_both_by_that_id() {
     mute(at(&report, "/findings/0/fingerprint").as_str().unwrap()).unwrap();
     assert_eq!(fuzz(rejects_all).code, Some(0));
     assert_eq!(fuzz(ignores_term).code, Some(1));
-
-    mute("4d797b15").unwrap();
-    assert_eq!(fuzz(rejects_all).code, Some(0));
-    assert_eq!(fuzz(ignores_term).code, Some(0));
 }
 
 #[test]
@@ -143,19 +134,14 @@ fn an_earlier_change_of_leader_does_not_give_a_bug_a_second_id() {
 }
 
 #[test]
-fn the_former_id_of_a_win_without_a_majority_mutes_each_of_its_kinds() {
+fn each_kind_of_win_without_a_majority_has_its_own_id() {
     let dir = tempfile::tempdir().unwrap();
-    let count_ids = || {
-        let report = fuzz_naive(dir.path(), "half-is-majority --seeds 0..3").json();
-        let findings = at(&report, "/findings").as_array().unwrap();
-        findings.iter().filter(|finding| finding["rule"] == "leader-holds-durable-quorum").count()
-    };
+    let report = fuzz_naive(dir.path(), "half-is-majority --seeds 0..3").json();
+    let findings = at(&report, "/findings").as_array().unwrap();
+    let wins = findings.iter().filter(|finding| finding["rule"] == "leader-holds-durable-quorum");
 
     // In the last run the candidate has also received a rejection, which it could have counted.
-    assert_eq!(count_ids(), 2);
-
-    fs::write(dir.path().join("known.toml"), "c43d6384 = 'known'").unwrap();
-    assert_eq!(count_ids(), 0);
+    assert_eq!(wins.count(), 2);
 }
 
 #[test]
@@ -261,18 +247,6 @@ fn a_known_finding_is_counted_and_mutes_no_other() {
     assert_eq!(ran.code, Some(0), "{ran:?}");
     let expected = format!("KNOWN: {fingerprint} in {count} of 40 runs: not fixed yet");
     assert!(ran.out.contains(&expected) && !ran.out.contains("no rule was broken"), "{}", ran.out);
-}
-
-#[test]
-fn legacy_fingerprints_still_mute_their_findings() {
-    let dir = tempfile::tempdir().unwrap();
-    // This is the legacy fingerprint that all failures to recover after healing shared.
-    fs::write(dir.path().join("known.toml"), "83d4cde7 = 'old'\n").unwrap();
-    let args = "fuzz --system naive+sticky-for-ever --profile smoke --runs 60 --json --quiet";
-    let ran = run(dir.path(), args);
-    assert_eq!(ran.code, Some(0), "{ran:?}");
-    assert!(count_at(&ran.json(), "/muted/0/count") > 0);
-    assert_eq!(at(&ran.json(), "/findings"), &raft_json::json!([]));
 }
 
 #[test]

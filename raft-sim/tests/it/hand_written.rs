@@ -120,8 +120,9 @@ fn a_misspelt_field_gets_a_warning_at_any_depth() {
     let file = json!({
         "heal_at": 5,
         "note": "notes and default values are no mistakes",
-        "plan": { "knobs": { "leese": true, "clock_error_ppm": 0 }, "poison": { "gap": 0 } },
-        "plan_extension": {
+        "plan": {
+            "knobs": { "leese": true, "clock_error_ppm": 0 },
+            "poison": { "gap": 0 },
             "regions": { "nodes": ["a"], "links": [{ "from": "a", "to": "a", "bytes_per_sec": 1 }] },
         },
         "faults": [
@@ -133,20 +134,17 @@ fn a_misspelt_field_gets_a_warning_at_any_depth() {
 
     let found = warnings(&read(&file));
     let expected = [
-        ("`heal_at`", "`heal_at_ns`"),
-        ("`plan.knobs.leese`", "`lease`"),
-        ("`plan.poison.gap`", "`gap_ns`"),
-        ("`plan_extension.regions.links[0].bytes_per_sec`", "`bytes_per_second`"),
-        ("`faults[0].fault.hostil`", "`hostile`"),
-        ("`kil`", "`kill`"),
-        ("`ops[0].how.levl`", "`level`"),
+        "`heal_at`",
+        "`plan.knobs.leese`",
+        "`plan.poison.gap`",
+        "`plan.regions.links[0].bytes_per_sec`",
+        "`faults[0].fault.hostil`",
+        "`kil`",
+        "`ops[0].how.levl`",
     ];
     assert_eq!(found.len(), expected.len(), "{found:#?}");
-    for (given, meant) in expected {
-        assert!(
-            found.iter().any(|warning| warning.contains(given) && warning.ends_with(meant)),
-            "{found:#?}"
-        );
+    for name in expected {
+        assert!(found.iter().any(|warning| warning.contains(name)), "{name}: {found:#?}");
     }
     assert_eq!(read_schedule(write_schedule(&read(&file)).as_bytes()).unwrap(), read(&file));
 

@@ -1,5 +1,4 @@
-//! Rule ids reach every output, while the oracle ids and fingerprints that users have stored keep
-//! their meaning.
+//! Rule ids reach every output, and each of them can disable its rule.
 
 use std::fs;
 
@@ -12,8 +11,6 @@ use crate::cli_run::{at, run};
 
 const TICKET_TWICE: &str = "--system naive+ticket-twice --profile default";
 const FINGERPRINT: &str = "255ef08e";
-/// The fingerprint that this bug had while it was reported as `lane-order`.
-const EARLIER: &str = "ff457ad4";
 
 fn fuzz(flags: &str) -> String {
     format!(
@@ -36,14 +33,6 @@ fn a_finding_names_its_rule_and_keeps_its_oracle() {
         assert!(ran.out.contains("request-completion"), "{command}: {}", ran.out);
         assert!(!ran.out.contains("lane-order"), "{command}: {}", ran.out);
     }
-}
-
-#[test]
-fn a_stored_fingerprint_still_mutes_its_finding() {
-    let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join("known.toml"), format!("{EARLIER} = \"not fixed\"")).unwrap();
-    let report = run(dir.path(), &fuzz("--json")).json();
-    assert_eq!(at(&report, "/muted/0/count"), 1);
 }
 
 #[test]

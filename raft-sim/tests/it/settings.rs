@@ -7,7 +7,7 @@ use raft_sim::{
     fuzz::recipe::{Recipe, RecipeError, Setting},
     outcome::{RunOptions, Verdict},
     process::core::Core,
-    schedule::{axes::AxisFilter, swarm},
+    schedule::axes::AxisFilter,
     system::System,
 };
 

@@ -3,10 +3,9 @@
 use std::fs;
 
 use raft_sim::{
-    exit::Exit,
     fuzz::Stop,
     oracle::Rule,
-    report::{account::Account, junit, read},
+    report::{Report, junit},
 };
 
 use crate::cli_run::run;
@@ -78,18 +77,9 @@ fn the_details_and_junit_list_a_rare_safety_violation_before_frequent_stalls() {
 fn junit_reports_an_error_after_a_signal() {
     let dir = tempfile::tempdir().unwrap();
     let ran = run(dir.path(), "fuzz --system naive --runs 1 --json --quiet");
-    let mut report = read::read(&ran.out).unwrap();
-    report.result.stopped = Some(Stop::Signal(Exit::Terminated));
+    let mut report = Report::read(&ran.out).unwrap();
+    report.result.stopped = Some(Stop::Sigterm);
 
-    let account = Account {
-        subject: &report.subject,
-        asked: &report.asked,
-        result: &report.result,
-        missing: &[],
-        corpus: None,
-        wall_ms: 0,
-        program: "raft-sim",
-    };
-    let xml = junit::of(&account).unwrap();
+    let xml = junit::of(&report).unwrap();
     assert!(xml.contains(r#"failures="0" errors="1""#), "{xml}");
 }

@@ -59,16 +59,16 @@ fn history(steps: &str) -> String {
 fn a_mistake_in_a_hand_written_schedule_is_an_error() {
     let remove = json!({ "kind": "operate", "what": { "op": "remove", "member": 22 } });
     for (text, named) in [
-        (schedule(SECOND, &json!({ "kind": "kil", "node": 1 })), "`kill`"),
-        (schedule(SECOND, &json!({ "kind": "kill", "node": 1, "down": 5 })), "`down_ns`"),
+        (schedule(SECOND, &json!({ "kind": "kil", "node": 1 })), "`kil`"),
+        (schedule(SECOND, &json!({ "kind": "kill", "node": 1, "down": 5 })), "fault.down`"),
         (schedule(SECOND, &json!({ "kind": "clog", "from": 1, "to": 1 })), "to itself"),
         (schedule(SECOND, &json!({ "kind": "cut", "links": [[1, 2], [2, 2]] })), "to itself"),
         (schedule(SECOND, &remove), "node 22"),
         (r#"{"plan": {"nodes": 5}}"#.to_owned(), "nodes"),
         (r#"{"plan": {"nodes": 5}, "heal_at_ns": 5, "seed": 1}"#.to_owned(), "nodes"),
         (r#"{"plan": {"nodes": 5}, "script": {"lines": []}}"#.to_owned(), "s.json"),
-        (r#"{"plan": {"votres": 5}, "owner": "x"}"#.to_owned(), "`voters`"),
-        (r#"{"plan": {}, "fualts": []}"#.to_owned(), "`faults`"),
+        (r#"{"plan": {"votres": 5}, "owner": "x"}"#.to_owned(), "`plan.votres`"),
+        (r#"{"plan": {}, "fualts": []}"#.to_owned(), "`fualts`"),
         (r#"{"fualts": []}"#.to_owned(), "s.json"),
         (r#"{"faults": [],}"#.to_owned(), "s.json"),
         ("{'plan': {'voters': 5}}".to_owned(), "s.json"),
@@ -78,8 +78,8 @@ fn a_mistake_in_a_hand_written_schedule_is_an_error() {
         (r#"{"format": "schedule", "plan": {"voters": 5}}"#.to_owned(), "s.json"),
         (r#"{"name": "five nodes", "plan": {"nodes": 5}}"#.to_owned(), "nodes"),
         (r#"{"plan": {}, "faults": [], "faults": []}"#.to_owned(), "twice"),
-        (r#"{"plan": {"axes": ["los"]}}"#.to_owned(), "`loss`"),
-        (r#"{"ops": [], "exceptions": [{"kind": "manul"}]}"#.to_owned(), "`manual`"),
+        (r#"{"plan": {"axes": ["los"]}}"#.to_owned(), r#""los""#),
+        (r#"{"ops": [], "exceptions": [{"kind": "manul"}]}"#.to_owned(), "`manul`"),
     ] {
         let root = directory(&[("tests/s.json", &text)]);
         for command in ["replay tests", "shrink tests/s.json", "fuzz --runs 1 --corpus tests"] {

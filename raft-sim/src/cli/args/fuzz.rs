@@ -38,13 +38,6 @@ pub struct FuzzArgs {
     #[command(flatten)]
     #[allow(missing_docs, reason = "a flattened struct's text would become help text")]
     pub output: OutputArgs,
-}
-
-/// Additional flags of `fuzz`. They are kept out of [`FuzzArgs`] because adding a field there
-/// would break programs that build it with a struct literal.
-#[derive(Clone, Debug, Default, Args)]
-#[non_exhaustive]
-pub struct FuzzMore {
     /// Print full statistics: injected faults, per-run percentiles, coverage and rule checks.
     #[arg(long, env = "RAFT_SIM_DETAILS", value_parser = FalseyValueParser::new())]
     pub details: bool,

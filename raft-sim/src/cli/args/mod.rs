@@ -5,10 +5,7 @@
 
 use std::path::PathBuf;
 
-use clap::{
-    Arg, ArgMatches, Args, CommandFactory, Parser, Subcommand,
-    builder::{FalseyValueParser, Resettable},
-};
+use clap::{Arg, ArgMatches, Args, CommandFactory, Parser, Subcommand, builder::FalseyValueParser};
 
 mod check;
 mod explore;
@@ -17,16 +14,14 @@ mod fuzz;
 mod import;
 mod merge;
 mod replay;
-mod run;
 
 pub use check::CheckArgs;
 pub use explore::ExploreArgs;
 pub use export::ExportArgs;
-pub use fuzz::{FuzzArgs, FuzzMore};
+pub use fuzz::FuzzArgs;
 pub use import::ImportArgs;
 pub use merge::MergeArgs;
-pub use replay::{ReplayArgs, ReplayMore};
-pub use run::RunMore;
+pub use replay::ReplayArgs;
 
 /// A deterministic fault simulator for Raft. It runs simulated clusters under network, disk and
 /// process faults generated from a seed, and checks safety, liveness and linearizability.
@@ -81,11 +76,6 @@ pub enum Command {
     /// child process.
     #[command(hide = true)]
     Digest(DigestArgs),
-}
-
-/// The subcommands that [`Command`] cannot gain, because programs match it exhaustively.
-#[derive(Debug, Subcommand)]
-pub(super) enum LaterCommand {
     /// Run the classic scenarios and the known incidents on a system, and print a table of results.
     Scenarios(super::scenarios::ScenariosArgs),
 }
@@ -166,6 +156,14 @@ pub struct RunArgs {
     #[command(flatten)]
     #[allow(missing_docs, reason = "a flattened struct's text would become help text")]
     pub output: OutputArgs,
+    /// Run this scenario script and compare its output with the expected output. --seed varies its
+    /// random choices, and --set overrides an argument of its `cluster` command.
+    #[arg(value_name = "SCRIPT", conflicts_with_all = ["profile", "only", "without"])]
+    pub script: Option<PathBuf>,
+    /// Replace the expected output in SCRIPT with the output of raft-core.
+    #[arg(long, env = "RAFT_SIM_BLESS", requires = "script", conflicts_with_all = ["seed", "settings"],
+          value_parser = FalseyValueParser::new())]
+    pub bless: bool,
 }
 
 /// Arguments that select one run, either from a file or from a seed.
@@ -342,16 +340,11 @@ pub struct DigestArgs {
     pub runs: u64,
 }
 
-/// Returns the whole command line: [`Arguments`], and the commands and flags that are defined
-/// outside it.
+/// Returns the whole command line: [`Arguments`], and `--command` for each command that takes a
+/// system.
 #[must_use]
 pub fn command() -> clap::Command {
-    let command = extend(Arguments::command(), LaterCommand::augment_subcommands);
-    let command = command.mut_subcommand("fuzz", with_extra_args::<FuzzMore>);
-    let command = command.mut_subcommand("run", with_extra_args::<RunMore>);
-    let command = command.mut_subcommand("replay", with_extra_args::<ReplayMore>);
-
-    command.mut_subcommands(|command| {
+    Arguments::command().mut_subcommands(|command| {
         if !takes_system(&command) {
             return command;
         }
@@ -385,28 +378,6 @@ pub(super) fn command_with_default_system(system: &'static str) -> clap::Command
 /// Returns the value of `--command`.
 pub(super) fn command_line(matches: &ArgMatches) -> Option<String> {
     matches.subcommand()?.1.try_get_one::<String>(PROGRAM).ok().flatten().cloned()
-}
-
-fn with_extra_args<T: Args>(command: clap::Command) -> clap::Command {
-    extend(command, T::augment_args)
-}
-
-/// Applies `augment` but keeps the help text, which it replaces with the doc comment of its type.
-fn extend(command: clap::Command, augment: fn(clap::Command) -> clap::Command) -> clap::Command {
-    let about = command.get_about().cloned();
-    let long = command.get_long_about().cloned();
-    augment(command).about(Resettable::from(about)).long_about(Resettable::from(long))
-}
-
-/// Parses the additional flags `T` of the selected subcommand.
-///
-/// # Errors
-/// Returns clap's error if a value is invalid.
-pub fn more<T: Args>(matches: &ArgMatches) -> Result<T, clap::Error> {
-    match matches.subcommand() {
-        Some((_, subcommand)) => T::from_arg_matches(subcommand),
-        None => T::from_arg_matches(matches),
-    }
 }
 
 #[cfg(test)]

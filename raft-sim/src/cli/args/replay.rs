@@ -25,13 +25,6 @@ pub struct ReplayArgs {
     #[command(flatten)]
     #[allow(missing_docs, reason = "a flattened struct's text would become help text")]
     pub output: OutputArgs,
-}
-
-/// Additional flags of `replay` that inspect a single run. See [`ReplayArgs`] for the other
-/// flags.
-#[derive(Clone, Debug, Default, Args)]
-#[non_exhaustive]
-pub struct ReplayMore {
     /// Print every event at this node, followed by the node's debug output.
     #[arg(long, env = "RAFT_SIM_NODE", value_name = "N", value_parser = node)]
     pub node: Option<u64>,
@@ -47,7 +40,7 @@ pub struct ReplayMore {
     pub branch: Option<u64>,
 }
 
-impl ReplayMore {
+impl ReplayArgs {
     /// Returns whether `--node`, `--from` or `--until` was given.
     #[must_use]
     pub const fn looks(&self) -> bool {

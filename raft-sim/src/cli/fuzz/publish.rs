@@ -13,7 +13,7 @@ use crate::{
     error::CliError,
     exit::Exit,
     files,
-    report::{account::Account, github, junit},
+    report::{Report, github, junit},
 };
 
 /// The destinations for a result in addition to the terminal.
@@ -36,23 +36,23 @@ impl<'a> CiReporter<'a> {
         Self { junit, github, summary: summary.map(PathBuf::from) }
     }
 
-    /// Publishes `account` to all destinations. `text` is its human-readable form. If `json` is
+    /// Publishes `report` to all destinations. `text` is its human-readable form. If `json` is
     /// set, annotations go to stderr, because stdout carries the report.
     pub(in crate::cli) fn write_reports(
         &self,
-        account: &Account<'_>,
+        report: &Report,
         text: &str,
         json: bool,
         output_errors: &mut OutputErrors,
     ) {
         if let Some(path) = self.junit {
-            let xml = junit::of(account).map_err(|why| CliError::Internal(why.to_string()));
+            let xml = junit::of(report).map_err(|why| CliError::Internal(why.to_string()));
             let written = xml.and_then(|xml| files::write(path, xml.as_bytes()));
             output_errors.record(written.map_err(|error| error.for_flag("--junit")));
         }
 
         if self.github {
-            let annotations = github::annotations(account);
+            let annotations = github::annotations(report);
             if !annotations.is_empty() {
                 output_errors.record(print::workflow_commands(&annotations, json));
             }
@@ -62,7 +62,7 @@ impl<'a> CiReporter<'a> {
             // Append, because other commands of the step write to the same file.
             let file = OpenOptions::new().create(true).append(true).open(path);
             let written = file.and_then(|mut file| {
-                let page = github::summary_after(account, text, file.metadata()?.len());
+                let page = github::summary_after(report, text, file.metadata()?.len());
                 file.write_all(page.as_bytes())
             });
             output_errors.record(written.map_err(|error| CliError::Unwritable {

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::{PROFILE_DEFAULT, check_profile, find_by_names, setting, system};
+use super::{PROFILE_DEFAULT, check_profile, find_by_names, rules, setting, system};
 use crate::{
     cli::{args::PlanArgs, error::CliError, print, script},
     fuzz::recipe::{Recipe, RecipeError, SCRIPT, Setting},
@@ -49,7 +49,8 @@ pub fn recipe(
     let only = find_by_names("fault kind", &args.only, AxisId::ALL, AxisId::name)?;
     let without = find_by_names("fault kind", &args.without, AxisId::ALL, AxisId::name)?;
 
-    let script = script.map(|path| script::starting_point(&path, &system)).transpose()?;
+    let rehearsing = system.without_rules(&rules(&args.without_oracle)?);
+    let script = script.map(|path| script::starting_point(&path, &rehearsing)).transpose()?;
     let axes = AxisFilter { only, without };
     let recipe = Recipe { system, profile: profile.to_owned(), axes, settings, script };
 

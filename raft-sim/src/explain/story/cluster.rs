@@ -130,14 +130,6 @@ impl Cluster {
         voters
     }
 
-    /// Returns whether the vote of `voter` for `candidate` in `term` is known to be durable. A
-    /// durable later term also counts.
-    #[must_use]
-    pub fn is_vote_on_disk(&self, voter: u64, candidate: u64, term: u64) -> bool {
-        let (disk_term, disk_vote) = self.node(voter).disk;
-        disk_term > term || (disk_term == term && disk_vote == candidate)
-    }
-
     /// Applies `line`, which is at index `position` in the trace. If the event delivers a message,
     /// returns where it was sent.
     pub fn take(&mut self, position: usize, line: &Line) -> Option<Origin> {

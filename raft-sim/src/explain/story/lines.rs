@@ -1,5 +1,7 @@
 //! Word wrapping for explanations.
 
+use textwrap::{Options, WordSeparator, WordSplitter, WrapAlgorithm};
+
 /// The line width in characters when the output is not a terminal.
 pub const WIDTH: usize = 100;
 /// The maximum width of a line's prefix, such as a timestamp.
@@ -21,20 +23,18 @@ fn wrap_line(line: &str, width: usize) -> String {
     }
 
     let indent = hanging_indent(line).min(width / 2);
-    let mut text = String::with_capacity(line.len() + 64);
-    let mut length = 0;
-    for word in line.split_inclusive(' ') {
-        let letters = word.chars().count();
-        if length > indent && length + word.trim_end().chars().count() > width {
-            text.truncate(text.trim_end().len());
-            text.push('\n');
-            text.push_str(&" ".repeat(indent));
-            length = indent;
-        }
-        text.push_str(word);
-        length += letters;
-    }
-    text
+    let (prefix, sentence) = line.split_at(line.chars().take(indent).map(char::len_utf8).sum());
+    let padding = " ".repeat(indent);
+
+    // A path or a command must stay in one piece, so that it can be copied.
+    let options = Options::new(width)
+        .initial_indent(prefix)
+        .subsequent_indent(&padding)
+        .break_words(false)
+        .word_separator(WordSeparator::AsciiSpace)
+        .word_splitter(WordSplitter::NoHyphenation)
+        .wrap_algorithm(WrapAlgorithm::FirstFit);
+    textwrap::fill(sentence, options)
 }
 
 /// Returns the column at which the sentence starts: after a label, a bullet, or the last run of two

@@ -21,10 +21,10 @@ mod settings;
 mod steps;
 mod times;
 
-use raft_json::{Value, json};
 pub use same::SameFailure;
 pub(crate) use search::{Attempt, Target};
 use search::{Grain, Pass, Search};
+use serde::{Deserialize, Serialize};
 
 use crate::{error::CliError, schedule::Schedule};
 
@@ -38,7 +38,7 @@ pub struct Tried {
 }
 
 /// The size of a schedule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Size {
     /// The number of nodes, including spares.
     pub nodes: usize,
@@ -62,25 +62,6 @@ impl Size {
             fates: schedule.exceptions.len(),
         }
     }
-
-    fn to_json(self) -> Value {
-        json!({
-            "nodes": self.nodes,
-            "faults": self.faults,
-            "operations": self.operations,
-            "fates": self.fates,
-        })
-    }
-
-    fn of_json(value: &Value) -> Option<Self> {
-        let count = |name| usize::try_from(value.get(name)?.as_u64()?).ok();
-        Some(Self {
-            nodes: count("nodes")?,
-            faults: count("faults")?,
-            operations: count("operations")?,
-            fates: count("fates")?,
-        })
-    }
 }
 
 impl core::fmt::Display for Size {
@@ -98,7 +79,8 @@ impl core::fmt::Display for Size {
 }
 
 /// The reason why shrinking ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Ended {
     /// No single item can be removed without losing the failure.
     Minimal,
@@ -108,21 +90,11 @@ pub enum Ended {
     Stopped,
 }
 
-impl Ended {
-    /// Returns the name used in reports.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Minimal => "minimal",
-            Self::Budget => "budget",
-            Self::Stopped => "stopped",
-        }
-    }
-}
-
 /// The result and the cost of shrinking a schedule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shrunk {
+    /// The reason why shrinking ended, which indicates whether the result is minimal.
+    pub ended: Ended,
     /// The size of the original schedule.
     pub before: Size,
     /// The size of the shrunk schedule.
@@ -131,8 +103,6 @@ pub struct Shrunk {
     pub replays: u64,
     /// The total number of events simulated.
     pub events: u64,
-    /// The reason why shrinking ended, which indicates whether the result is minimal.
-    pub ended: Ended,
 }
 
 impl Shrunk {
@@ -148,33 +118,6 @@ impl Shrunk {
         };
         let Self { before, after, replays, .. } = self;
         format!("shrunk in {replays} replays; {end}\n  before: {before}\n  after:  {after}")
-    }
-
-    /// Returns the JSON form used in reports.
-    #[must_use]
-    pub fn to_json(&self) -> Value {
-        json!({
-            "ended": self.ended.name(),
-            "before": self.before.to_json(),
-            "after": self.after.to_json(),
-            "replays": self.replays,
-            "events": self.events,
-        })
-    }
-
-    /// Parses the output of [`Shrunk::to_json`]. Returns `None` if it is malformed.
-    #[must_use]
-    pub fn of_json(value: &Value) -> Option<Self> {
-        let ended = value.get("ended")?.as_str()?;
-        Some(Self {
-            before: Size::of_json(value.get("before")?)?,
-            after: Size::of_json(value.get("after")?)?,
-            replays: value.get("replays")?.as_u64()?,
-            events: value.get("events")?.as_u64()?,
-            ended: [Ended::Minimal, Ended::Budget, Ended::Stopped]
-                .into_iter()
-                .find(|end| end.name() == ended)?,
-        })
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::{
     fuzz::{Stop, seeds::SeedSet},
-    report::account::{Asked, Parts, Source},
+    report::campaign::{Asked, Parts, Source},
 };
 
 /// The shards of all reports.

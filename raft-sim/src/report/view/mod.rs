@@ -6,6 +6,7 @@ mod bands;
 
 use std::{borrow::Cow, collections::BTreeMap};
 
+use quick_xml::escape::partial_escape;
 use raft_json::{Value, json};
 
 use crate::{
@@ -44,9 +45,13 @@ pub fn page(trace: &Trace) -> Option<String> {
     let title = format!("{}: {}", trace.header.system.name, rule.unwrap_or(&trace.footer.verdict));
     let heading = match rule {
         Some(rule) => {
-            format!("{} breaks <b>{}</b>", escape(&trace.header.system.name), escape(rule))
+            format!(
+                "{} breaks <b>{}</b>",
+                partial_escape(&trace.header.system.name),
+                partial_escape(rule)
+            )
         }
-        None => escape(&title),
+        None => partial_escape(&title).into_owned(),
     };
 
     // Escape `<`, because `</script>` inside a JSON string would end the script element.
@@ -58,7 +63,7 @@ pub fn page(trace: &Trace) -> Option<String> {
     let (before_style, rest) = rest.split_once("STYLE")?;
     let (before_heading, rest) = rest.split_once("HEADING")?;
     let (body, rest) = rest.split_once("DATA")?;
-    let title = escape(&title);
+    let title = partial_escape(&title);
     let end = rest.replace("SCRIPT", SCRIPT);
     Some([head, &title, before_style, STYLE, before_heading, &heading, body, &data, &end].concat())
 }
@@ -250,11 +255,6 @@ fn with_effects(text: String, line: &Line, place: usize, effects: &[Effect]) -> 
     let own = effects.iter().filter(|effect| effect.first == place && effect.is_event);
     let own: Vec<&str> = own.map(|effect| effect.text.as_str()).collect();
     text.replacen(&words::fault(fault), &own.join("; "), 1)
-}
-
-/// Escapes `text` for use as HTML content.
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
 #[cfg(test)]

@@ -1,13 +1,16 @@
-//! The data from which reports are generated, for a fuzz campaign that ran in this process or was
-//! merged from shards.
+//! The report of a fuzz campaign that ran in this process or was merged from shards.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::{
     exit::Exit,
-    fuzz::{Campaign, CampaignResult, Stop, corpus::Score, recipe, seeds::SeedSet, shard::Shard},
-    oracle::{Rule, RuleSet},
+    fuzz::{
+        Campaign, CampaignResult, Stop, corpus::Score, finding::Findings, recipe, seeds::SeedSet,
+        shard::Shard,
+    },
+    oracle::Rule,
     random::token::generator_of,
+    schedule::plan::AxisId,
 };
 
 /// The system and settings that a fuzz campaign tested. Reports can be merged only if these are
@@ -31,7 +34,7 @@ pub struct Subject {
     pub without: Vec<String>,
     /// The plan overrides given with `--set`, each as `path=value`.
     pub set: Vec<String>,
-    /// The oracles and individual rules that were disabled with `--without-oracle`.
+    /// The rules that were disabled with `--without-oracle`.
     pub without_oracle: Vec<String>,
 }
 
@@ -40,9 +43,7 @@ impl Subject {
     #[must_use]
     pub fn of(campaign: &Campaign) -> Self {
         let recipe = &campaign.recipe;
-        let names = |axes: &[crate::schedule::plan::AxisId]| {
-            axes.iter().map(|axis| axis.name().to_owned()).collect()
-        };
+        let names = |axes: &[AxisId]| axes.iter().map(|axis| axis.name().to_owned()).collect();
         Self {
             simulator: env!("CARGO_PKG_VERSION").to_owned(),
             generator: generator_of(&recipe.profile),
@@ -61,15 +62,9 @@ impl Subject {
         }
     }
 
-    /// Returns the command-line arguments that repeat the run of `seed`.
-    #[must_use]
-    pub fn again(&self, seed: u64) -> String {
-        self.again_with(seed, None)
-    }
-
     /// Returns the arguments that run `seed` again. `child` is the command line of the system, if
     /// the system runs as a child process.
-    pub(crate) fn again_with(&self, seed: u64, child: Option<&str>) -> String {
+    pub(crate) fn again(&self, seed: u64, child: Option<&str>) -> String {
         let system = match child {
             Some(child) => ("--command", child.to_owned()),
             None => ("--system", self.system.clone()),
@@ -85,16 +80,14 @@ impl Subject {
         format!("run --seed {seed} {flags}")
     }
 
-    /// Returns whether `oracle` was disabled.
-    #[must_use]
-    pub fn is_off(&self, oracle: Rule) -> bool {
-        self.without_oracle.iter().any(|name| name == oracle.name())
+    /// Returns the rules that were disabled.
+    pub(crate) fn disabled_rules(&self) -> impl Iterator<Item = Rule> {
+        self.without_oracle.iter().filter_map(|id| Rule::from_id(id))
     }
 
-    /// The rules that were disabled individually, rather than as a whole oracle.
-    pub(crate) fn disabled_rules(&self) -> RuleSet {
-        let rules = self.without_oracle.iter().filter_map(|id| Rule::from_id(id));
-        rules.filter(|rule| !rule.is_group()).collect()
+    /// Returns whether `rule` was disabled by its own id.
+    pub(crate) fn is_off(&self, rule: Rule) -> bool {
+        self.disabled_rules().any(|disabled| disabled == rule)
     }
 
     /// Returns the first setting that differs between `self` and `other`, as its name and both
@@ -125,7 +118,7 @@ impl Subject {
 }
 
 /// The runs that were requested for a fuzz campaign.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Asked {
     /// The seeds of the whole fuzz campaign, even if this report covers only one shard.
@@ -137,11 +130,12 @@ pub struct Asked {
     /// Whether the coverage of the whole fuzz campaign is checked.
     pub gate: bool,
     /// The reports behind a merge, if a later merge needs them to tell what is missing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) sources: Vec<Source>,
 }
 
 /// The request and the progress that one report states.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Source {
     /// The name of the report in messages.
     pub(super) name: String,
@@ -153,7 +147,7 @@ pub(super) struct Source {
 }
 
 /// A subset of the shards of a fuzz campaign.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Parts {
     /// The shard numbers, in ascending order.
     pub numbers: Vec<u32>,
@@ -173,26 +167,41 @@ impl Asked {
     }
 }
 
-/// Everything needed to generate a report on a fuzz campaign.
-#[derive(Clone, Copy, Debug)]
-pub struct Account<'a> {
+/// The report of a fuzz campaign, from which every format is generated. It serializes as
+/// `report.json`, which [`Report::read`] parses.
+#[derive(Clone, Debug)]
+pub struct Report {
     /// The system and settings that were tested.
-    pub subject: &'a Subject,
+    pub subject: Subject,
     /// The runs that were requested.
-    pub asked: &'a Asked,
+    pub asked: Asked,
     /// The results of the runs.
-    pub result: &'a CampaignResult,
-    /// Descriptions of the shards or seeds that are missing.
-    pub missing: &'a [String],
+    pub result: CampaignResult,
+    /// Descriptions of the shards or seeds that a merge lacks.
+    pub missing: Vec<String>,
     /// The corpus statistics, if a corpus was used.
     pub corpus: Option<Score>,
     /// The wall-clock time in milliseconds, summed over all shards.
     pub wall_ms: u64,
     /// The name by which this program was invoked, for use in suggested commands.
-    pub program: &'a str,
+    pub program: String,
 }
 
-impl Account<'_> {
+impl Report {
+    /// Creates the report of a fuzz campaign before its first run.
+    #[must_use]
+    pub fn new(subject: Subject, asked: Asked) -> Self {
+        Self {
+            subject,
+            asked,
+            result: CampaignResult::new(Findings::default()),
+            missing: Vec::new(),
+            corpus: None,
+            wall_ms: 0,
+            program: "raft-sim".to_owned(),
+        }
+    }
+
     /// Returns the exit code. A fuzz campaign with a missing shard does not pass.
     #[must_use]
     pub fn exit(&self) -> Exit {
@@ -202,7 +211,7 @@ impl Account<'_> {
 
     /// Returns one sentence for each coverage gap and each missing shard.
     pub fn lacks(&self) -> impl Iterator<Item = String> + '_ {
-        self.result.shortfalls().chain(self.missing.iter().cloned())
+        self.result.vacuous.iter().map(ToString::to_string).chain(self.missing.iter().cloned())
     }
 
     /// Returns the suffix of a summary that explains an early stop, or an empty string.
@@ -214,20 +223,7 @@ impl Account<'_> {
             Some(Stop::Findings) if hung => " (stopped early because a run hangs)",
             Some(Stop::Time) => " (stopped at the time limit)",
             Some(Stop::Findings) => " (stopped at the limit on findings)",
-            Some(Stop::Signal(_)) => " (stopped by a signal; the report is partial)",
+            Some(Stop::Sigint | Stop::Sigterm) => " (stopped by a signal; the report is partial)",
         }
     }
-}
-
-/// Calls `render` with the report data of an unsharded fuzz campaign that ran in this process.
-pub(super) fn render_campaign<T>(
-    campaign: &Campaign,
-    result: &CampaignResult,
-    wall_ms: u64,
-    program: &str,
-    render: impl FnOnce(&Account<'_>) -> T,
-) -> T {
-    let subject = &Subject::of(campaign);
-    let asked = &Asked::new(campaign.first, campaign.count, None, campaign.gate);
-    render(&Account { subject, asked, result, missing: &[], corpus: None, wall_ms, program })
 }
