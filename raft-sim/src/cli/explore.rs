@@ -185,7 +185,7 @@ fn verdict(stop: &Stop, bounds: Bounds, size: Size, args: &ExploreArgs) -> Strin
             "the search needs more than {} MiB; raise --memory or lower a bound",
             args.memory
         )),
-        Stop::Sigint | Stop::Sigterm => incomplete("a signal stopped the search"),
+        Stop::Signal(_) => incomplete("a signal stopped the search"),
     };
     format!("{result}\nbounds: {}", flags(bounds))
 }

@@ -208,7 +208,6 @@ fn a_kind_of_fault_that_cannot_occur_is_reported() {
     expect(root.path(), unsupported, 0, "the runs had no faults");
     let prevented = format!("{fuzz} --only crash --set timed.crash_gap_ns=0");
     expect(root.path(), &prevented, 0, "the runs had no faults");
-    expect(root.path(), &format!("{fuzz} --only loss --without loss"), 2, "has no effect");
     for idle in ["corruption", "poison", "loss --without loss", "loss --set axis.loss=0"] {
         expect(root.path(), &format!("{fuzz} --only {idle}"), 2, "has no effect");
     }

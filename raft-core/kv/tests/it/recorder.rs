@@ -10,7 +10,7 @@ use std::{
 use raft_core::{NodeId, driver::recording::Part, rsm::machines::KvCommand};
 use raft_kv::{children::Children, client::retry};
 use raft_sim::{
-    oracle::{Rule, OracleLevel},
+    oracle::{OracleLevel, Rule},
     outcome::Verdict,
     recording::{Imported, import},
     story::{Detail, explain},

@@ -145,10 +145,9 @@ fn has_uninformed_voter(narrator: &Narrator<'_>, leader: u64) -> bool {
 mod tests {
     use raft_json::{Map, json};
 
-    use super::{Circumstance, Failure};
+    use super::{Circumstance, Failure, Rule};
     use crate::{
         explain::evidence::{self, Evidence, Topic},
-        oracle::Rule,
         outcome::Line,
     };
 

@@ -227,7 +227,7 @@ impl Naive {
     }
 
     /// Returns whether a planted bug lets `body` pass although its term has ended.
-    const fn accepts_outdated(&self, body: &Body) -> bool {
+    fn accepts_outdated(&self, body: &Body) -> bool {
         match body {
             Body::AppendReply { .. } => self.has(Bug::OldTermAck),
             Body::Append { .. } => self.has(Bug::OldTermAppend),
