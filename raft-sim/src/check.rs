@@ -15,15 +15,17 @@ use crate::{
     error::CliError,
     files,
     fuzz::{
-        divergence, guard, pool,
+        divergence,
+        finding::quoted,
+        guard, pool,
         recipe::Recipe,
         shrink::{Keeper, Limits, SameFailure},
         trial::{self, Ended, Failure},
         watched::{self, WatchedRun},
     },
-    oracle::OracleId,
+    oracle::Rule,
     outcome::{RunOptions, RunOutcome, Verdict},
-    schedule::{Schedule, axes::AxisChoice, plan::Plan, swarm},
+    schedule::{Schedule, axes::AxisFilter, plan::Plan, swarm},
     story::{self, lines},
     system::System,
     trace::{
@@ -54,8 +56,9 @@ pub fn check(system: &System, plan: &Plan, seeds: Range<u64>) {
     let recipe = (0..RECOGNIZED_SEEDS).chain([seeds.start]).any(is_plan_of).then(|| Recipe {
         system: *system,
         profile: plan.profile.clone(),
-        axes: AxisChoice::default(),
+        axes: AxisFilter::default(),
         settings: Vec::new(),
+        script: None,
     });
 
     check_schedules(system, seeds, |seed| {
@@ -78,7 +81,7 @@ pub fn fuzz(recipe: &Recipe, seeds: Range<u64>) {
     check_schedules(&recipe.system, seeds, |seed| recipe.schedule(seed).into_iter().collect());
 }
 
-/// Replays `schedule`, the contents of a `schedule.json` file, on `system`. The oracles listed in
+/// Replays `schedule`, the contents of a `schedule.json` file, on `system`. The rules listed in
 /// `without` are disabled.
 ///
 /// # Panics
@@ -87,7 +90,7 @@ pub fn fuzz(recipe: &Recipe, seeds: Range<u64>) {
 /// a `format` header also causes a panic if it has an unknown name, or lists a fault that is never
 /// injected.
 #[track_caller]
-pub fn replay(system: &System, schedule: &str, without: &[OracleId]) {
+pub fn replay(system: &System, schedule: &str, without: &[Rule]) {
     let bytes = schedule.as_bytes();
     let schedule = match read_schedule(bytes) {
         Ok(schedule) => schedule,
@@ -218,13 +221,6 @@ fn save(system: &System, schedule: &Schedule, path: &Path) -> String {
     }
 
     let (flag, value) = system.flag();
-    let quoted = |word: &str| {
-        let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || "/._-+".contains(c));
-        match shlex::try_quote(word) {
-            Ok(escaped) if !is_plain => escaped.into_owned(),
-            _ => word.to_owned(),
-        }
-    };
     let value = quoted(value);
     let path = quoted(&path.to_string_lossy());
     let disabled = system.disabling_flags(&RunOptions::default());
@@ -244,7 +240,7 @@ fn summary(outcome: &RunOutcome) -> String {
     match &outcome.verdict {
         Verdict::Clean => "clean".to_owned(),
         Verdict::Excused(why) => format!("excused: {why}"),
-        Verdict::Violation(broken) => format!("{} broken at event {}", broken.rule(), broken.event),
+        Verdict::Violation(broken) => format!("{} broken at event {}", broken.rule, broken.event),
         Verdict::Panic { message, node, event, .. } => {
             format!("n{node} panicked or hung at event {event}: {message}")
         }

@@ -48,17 +48,19 @@ mod shrink;
 mod subject;
 mod view;
 
-#[doc(hidden)]
-pub use crate::{error, exit};
-
 use std::process::ExitCode;
 
 use args::Command;
-use clap::{ArgMatches, FromArgMatches};
-use error::CliError;
-use exit::Exit;
+use clap::FromArgMatches;
 
-use crate::{fuzz::finding, host::Raft, pipe, system::System};
+use crate::{
+    error::{self, CliError},
+    exit::{self, Exit},
+    fuzz::finding,
+    host::Raft,
+    pipe,
+    system::System,
+};
 
 /// Runs the command line for the Raft core `R`, and returns the exit code.
 ///
@@ -114,8 +116,6 @@ fn parse_and_run(mut systems: Vec<System>) -> Result<Exit, clap::Error> {
         matches = args::command_with_default_system(systems[0].name).try_get_matches()?;
     }
 
-    disable_rules(&mut systems, &matches);
-
     let handles_signals = matches!(matches.subcommand_name(), Some("fuzz" | "replay" | "shrink"));
     if args::command_line(&matches).is_some() && !handles_signals {
         interrupt::exit_on_first_signal();
@@ -158,17 +158,6 @@ fn dispatch(systems: &[System], command: &Command) -> Result<Exit, CliError> {
         Command::Doctor(args) => doctor::run(systems, args),
         Command::Selftest(args) => selftest::run(args),
         Command::Digest(args) => doctor::digests(systems, args),
-    }
-}
-
-/// Disables the rules that `--without-oracle` names individually, in every system.
-fn disable_rules(systems: &mut [System], matches: &ArgMatches) {
-    let flag = matches
-        .subcommand()
-        .and_then(|(_, subcommand)| subcommand.try_get_many::<String>("without_oracle").ok()?);
-    let rules = resolve::single_rules(flag.into_iter().flatten().map(String::as_str));
-    for system in systems {
-        *system = system.without_rules(&rules);
     }
 }
 

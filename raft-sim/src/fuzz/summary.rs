@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::{
     fuzz::{
@@ -14,7 +14,7 @@ use crate::{
         trial::{Ended, Trial},
     },
     oracle::{
-        OracleId,
+        Rule,
         coverage::{Point, Tally},
     },
     outcome::{LinHow, RunStats},
@@ -27,7 +27,7 @@ use crate::{
 const EXCUSES_MAX: usize = 20;
 
 /// The totals for one kind of fault, such as message loss, over all runs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AxisSum {
     /// The number of runs in which this kind of fault was enabled.
     pub on: u64,
@@ -38,7 +38,7 @@ pub struct AxisSum {
 }
 
 /// The number of runs by the way in which their linearizability check ended.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinSum {
     /// The runs in which the log order was verified as a linearization.
     pub witness: u64,
@@ -138,7 +138,7 @@ pub struct Summary {
     pub virtual_ns: u128,
     /// The totals for each kind of fault, in the order of [`AxisId::ALL`].
     pub axes: Vec<AxisSum>,
-    /// The number of checks per oracle, in the order of [`OracleId::ALL`].
+    /// The number of checks in each group of rules, in the order of [`Rule::GROUPS`].
     pub checks: Vec<u64>,
     /// For each coverage point, the number of runs that could reach it and that did.
     pub marks: Tally,
@@ -170,7 +170,7 @@ impl Summary {
     pub fn new() -> Self {
         Self {
             axes: vec![AxisSum::default(); AxisId::ALL.len()],
-            checks: vec![0; OracleId::ALL.len()],
+            checks: vec![0; Rule::GROUPS.len()],
             mark_hits: vec![0; Point::ALL.len()],
             ..Self::default()
         }
@@ -293,7 +293,7 @@ impl Summary {
 
         let on = |axis: AxisId| stats.axes.get(axis as usize).is_some_and(|count| count.on);
         let declared = (system.promises, system.liberties);
-        self.marks.add_run(on, voters, declared, system.is_runtime(), &stats.marks);
+        self.marks.add(on, voters, declared, system.is_runtime(), &stats.marks);
 
         match stats.lin {
             LinHow::Skipped => self.lin.skipped += 1,

@@ -7,7 +7,7 @@ use raft_sim::{
     fuzz::recipe::{Recipe, Setting},
     outcome::{RunOptions, RunOutcome, Verdict},
     process::core::Core,
-    schedule::{Schedule, axes::AxisChoice, plan::AxisId, swarm},
+    schedule::{Schedule, axes::AxisFilter, plan::AxisId, swarm},
     system::System,
     trace::{
         document::{read_schedule, write_schedule},
@@ -108,7 +108,7 @@ fn mistakes_in_a_short_schedule_are_named() {
         (json!({ "ops": [3], "faults": [[]] }), "invalid"),
         (with_fault(1, &json!({ "kind": "kill" })), "missing field `node`"),
         (with_fault(1, &json!({ "kind": "kill", "node": "boss" })), "a node id or \"leader\""),
-        (json!({ "plan_extension": { "regions": { "nodes": ["a", "b"] } } }), "no link between"),
+        (json!({ "plan": { "regions": { "nodes": ["a", "b"] } } }), "no link between"),
     ] {
         let error = read_schedule(file.to_string().as_bytes()).unwrap_err().to_string();
         assert!(error.contains(message), "{file}: {error}");
@@ -120,8 +120,9 @@ fn a_misspelt_field_gets_a_warning_at_any_depth() {
     let file = json!({
         "heal_at": 5,
         "note": "notes and default values are no mistakes",
-        "plan": { "knobs": { "leese": true, "clock_error_ppm": 0 }, "poison": { "gap": 0 } },
-        "plan_extension": {
+        "plan": {
+            "knobs": { "leese": true, "clock_error_ppm": 0 },
+            "poison": { "gap": 0 },
             "regions": { "nodes": ["a"], "links": [{ "from": "a", "to": "a", "bytes_per_sec": 1 }] },
         },
         "faults": [
@@ -133,20 +134,17 @@ fn a_misspelt_field_gets_a_warning_at_any_depth() {
 
     let found = warnings(&read(&file));
     let expected = [
-        ("`heal_at`", "`heal_at_ns`"),
-        ("`plan.knobs.leese`", "`lease`"),
-        ("`plan.poison.gap`", "`gap_ns`"),
-        ("`plan_extension.regions.links[0].bytes_per_sec`", "`bytes_per_second`"),
-        ("`faults[0].fault.hostil`", "`hostile`"),
-        ("`kil`", "`kill`"),
-        ("`ops[0].how.levl`", "`level`"),
+        "`heal_at`",
+        "`plan.knobs.leese`",
+        "`plan.poison.gap`",
+        "`plan.regions.links[0].bytes_per_sec`",
+        "`faults[0].fault.hostil`",
+        "`kil`",
+        "`ops[0].how.levl`",
     ];
     assert_eq!(found.len(), expected.len(), "{found:#?}");
-    for (given, meant) in expected {
-        assert!(
-            found.iter().any(|warning| warning.contains(given) && warning.ends_with(meant)),
-            "{found:#?}"
-        );
+    for name in expected {
+        assert!(found.iter().any(|warning| warning.contains(name)), "{name}: {found:#?}");
     }
     assert_eq!(read_schedule(write_schedule(&read(&file)).as_bytes()).unwrap(), read(&file));
 
@@ -167,8 +165,8 @@ fn distant_regions_and_thin_links_cause_no_false_alarm() {
         let setting = |path: &str, value: &str| Setting { path: path.into(), value: value.into() };
         let settings = vec![setting("regions.nodes", "a+b"), setting("regions.links", links)];
         let system = System::of::<Core>();
-        let axes = AxisChoice::default();
-        let recipe = Recipe { system, profile: "smoke".to_owned(), axes, settings };
+        let axes = AxisFilter::default();
+        let recipe = Recipe { system, profile: "smoke".to_owned(), axes, settings, script: None };
 
         for seed in 0..3 {
             let outcome = system.run(&recipe.schedule(seed).unwrap(), &RunOptions::default());

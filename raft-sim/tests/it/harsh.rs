@@ -4,12 +4,12 @@
 use std::ops::Range;
 
 use raft_sim::{
-    oracle::{OracleId, sometimes::Mark},
+    oracle::{Rule, coverage::Point},
     outcome::{RunOptions, Verdict},
     process::core::Core,
     schedule::{
         Fault, Operation, Schedule, TimedFault,
-        plan::Axis,
+        plan::AxisId,
         strike::{Demand, LogBytes, Moment, Oddity, Strike},
         swarm,
     },
@@ -64,7 +64,7 @@ fn a_fault_strikes_at_its_moment_and_once() {
     let moment = Moment::ProposalAccepted;
     let node = 0;
     let for_ns = 1_000_000;
-    let strikes = [(Strike::Kill, Axis::Crash), (Strike::PowerLoss, Axis::PowerLoss)];
+    let strikes = [(Strike::Kill, AxisId::Crash), (Strike::PowerLoss, AxisId::PowerLoss)];
 
     for (strike, axis) in strikes {
         for after_outputs in [0, 1, 64] {
@@ -115,15 +115,15 @@ fn assert_healthy_during_upkeep(seeds: u64) {
         assert_eq!(outcome.verdict, Verdict::Clean, "seed {seed}");
 
         let checks = &outcome.stats.checks;
-        let healthy = checks[OracleId::Healthy as usize];
-        let restart = checks[OracleId::SameAfterRestart as usize];
+        let healthy = checks[Rule::Healthy as usize];
+        let restart = checks[Rule::SameAfterRestart as usize];
         assert!(healthy > 1 && restart >= u64::from(schedule.plan.voters), "{checks:?}");
     }
 }
 
 /// Asserts that each coverage point in `marks` is hit by at least one `harsh` seed whose schedule
 /// satisfies `is_relevant`.
-fn assert_all_hit(marks: &[Mark], seeds: Range<u64>, is_relevant: impl Fn(&Schedule) -> bool) {
+fn assert_all_hit(marks: &[Point], seeds: Range<u64>, is_relevant: impl Fn(&Schedule) -> bool) {
     let mut hits = vec![0; marks.len()];
     for seed in seeds {
         let schedule = generated("harsh", seed);
@@ -154,7 +154,7 @@ fn limits_in_bytes_decide_what_is_kept_and_when_a_snapshot_is_due() {
         !limits.is_empty()
     };
 
-    let marks = [Mark::SnapshotForBytes, Mark::LogCutForBytes, Mark::LeftBehindForBytes];
+    let marks = [Point::SnapshotForBytes, Point::LogCutForBytes, Point::LeftBehindForBytes];
     assert_all_hit(&marks, 0..400, limited);
 }
 
@@ -162,7 +162,7 @@ fn limits_in_bytes_decide_what_is_kept_and_when_a_snapshot_is_due() {
 #[test]
 #[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn the_default_range_reaches_the_rare_coverage_points() {
-    for mark in [Mark::AckAboveHoleLost, Mark::SnapshotResumed, Mark::TransferCancelled] {
+    for mark in [Point::AckAboveHoleLost, Point::SnapshotResumed, Point::TransferCancelled] {
         let is_hit = |seed| {
             let outcome =
                 System::of::<Core>().run(&generated("harsh", seed), &RunOptions::default());
@@ -174,11 +174,11 @@ fn the_default_range_reaches_the_rare_coverage_points() {
 
 #[test]
 fn snapshots_are_sent_in_chunks_and_resume_after_a_restart() {
-    let marks = [Mark::SnapshotInChunks, Mark::SnapshotResumed];
+    let marks = [Point::SnapshotInChunks, Point::SnapshotResumed];
     let mut hits = [0; 2];
     for seed in 0..50 {
         let mut plan = swarm::plan("smoke", seed).unwrap();
-        let axes = [Axis::Snapshots, Axis::Crash, Axis::PowerLoss];
+        let axes = [AxisId::Snapshots, AxisId::Crash, AxisId::PowerLoss];
         plan.keep_only(&axes);
         plan.axes = axes.iter().map(|axis| axis.name().to_owned()).collect();
         plan.voters = 3;
@@ -215,7 +215,7 @@ fn running_members_are_checked_while_another_is_down() {
             let schedule = calm_with(seed, [strict(also), kill.clone()]);
             let outcome = System::of::<Core>().run(&schedule, &RunOptions::default());
             assert_eq!(outcome.verdict, Verdict::Clean, "seed {seed}");
-            *checks += outcome.stats.checks[OracleId::Healthy as usize];
+            *checks += outcome.stats.checks[Rule::Healthy as usize];
         }
     }
     assert!(checks[1] > checks[0], "{checks:?}");

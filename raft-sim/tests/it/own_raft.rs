@@ -5,7 +5,7 @@
 mod example;
 
 use raft_sim::{
-    oracle::{OracleId, sometimes::Tally},
+    oracle::{Rule, coverage::Tally},
     outcome::{RunOptions, RunOutcome, Verdict},
     schedule::{Schedule, swarm},
     system::System,
@@ -28,9 +28,9 @@ fn assert_passes(seed: u64, outcome: &RunOutcome) {
 }
 
 /// Returns the oracle that reports the first violation of `system`, if any seed has one.
-fn first_violation(system: &System) -> Option<OracleId> {
+fn first_violation(system: &System) -> Option<Rule> {
     (0..SEEDS).find_map(|seed| match run(system, seed).verdict {
-        Verdict::Violation(violation) => Some(violation.oracle),
+        Verdict::Violation(violation) => Some(violation.rule.group()),
         _ => None,
     })
 }
@@ -54,17 +54,17 @@ fn the_correct_core_passes_and_hits_every_reachable_coverage_point() {
         assert_passes(seed, &outcome);
 
         let declared = (small.promises, small.liberties);
-        tally.add_free(|axis| plan.has(axis), plan.voters, declared, &outcome.stats.marks);
+        tally.add(|axis| plan.has(axis), plan.voters, declared, false, &outcome.stats.marks);
     }
 
-    let missing: Vec<_> = tally.missing().iter().map(|missing| missing.mark.name()).collect();
+    let missing: Vec<_> = tally.gaps().iter().map(|gap| gap.point.name()).collect();
     assert!(missing.is_empty(), "{missing:?}");
 }
 
 #[test]
 fn the_planted_bug_is_found() {
     let [_, careless] = example::systems();
-    assert_eq!(first_violation(&careless), Some(OracleId::LeaderCompleteness));
+    assert_eq!(first_violation(&careless), Some(Rule::LeaderCompleteness));
 }
 
 /// Without the `no_leases` deviation, the correct core would be reported for violating lease
@@ -74,5 +74,5 @@ fn a_core_without_leases_is_not_held_to_them() {
     let [small, _] = example::systems();
     let mut leases = small;
     leases.liberties.no_leases = false;
-    assert_eq!(first_violation(&leases), Some(OracleId::LeaseBound));
+    assert_eq!(first_violation(&leases), Some(Rule::LeaseBound));
 }

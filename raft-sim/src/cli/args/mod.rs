@@ -312,8 +312,8 @@ pub struct DigestArgs {
     pub runs: u64,
 }
 
-/// Returns the whole command line: [`Arguments`], and the commands and flags that are defined
-/// outside it.
+/// Returns the whole command line: [`Arguments`], and `--command` for each command that takes a
+/// system.
 #[must_use]
 pub fn command() -> clap::Command {
     let left_out = left_out_commands().map(|(name, feature)| placeholder(name, feature));

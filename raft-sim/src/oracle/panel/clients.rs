@@ -6,12 +6,12 @@
 use raft_core::{LogIndex, NodeId, Role};
 
 use super::{
-    super::{Check, coverage::Mark},
+    super::{Check, coverage::Point},
     Oracles,
 };
 use crate::{
     oracle::{
-        Observation, OracleId,
+        Observation, Rule,
         contacts::RoleInTerm,
         safety::{nothing_lost, read_freshness::Ready},
     },
@@ -44,8 +44,8 @@ impl Oracles {
                 self.read_freshness.on_dropped(op);
                 self.ops.note_unknown(op);
             }
-            Observation::ReadFailed { .. } => self.coverage.hit(Mark::ReadFailed),
-            Observation::CasFailed { .. } => self.coverage.hit(Mark::CasFailed),
+            Observation::ReadFailed { .. } => self.coverage.hit(Point::ReadFailed),
+            Observation::CasFailed { .. } => self.coverage.hit(Point::CasFailed),
             _ => {}
         }
         Ok(())
@@ -53,7 +53,7 @@ impl Oracles {
 
     fn on_invoked(&mut self, op: u64, is_read: bool) {
         self.ops.record(op).read = is_read;
-        if is_read && self.is_on(OracleId::ReadFreshness) {
+        if is_read && self.is_on(Rule::ReadFreshness) {
             self.read_freshness.on_read(op);
         }
     }
@@ -72,7 +72,7 @@ impl Oracles {
 
         let slot = self.mirrors.slot(node);
         let mirror = &self.mirrors.nodes[slot];
-        self.coverage.hit_if(mirror.commit > mirror.applied, Mark::ReadWaitedForApply);
+        self.coverage.hit_if(mirror.commit > mirror.applied, Point::ReadWaitedForApply);
     }
 
     fn on_declined(&mut self, op: u64, node: NodeId, why: &str) -> Check {
@@ -85,7 +85,7 @@ impl Oracles {
 
         let applied = record.applied;
         match applied {
-            Some(index) if self.is_on(OracleId::NothingLost) => {
+            Some(index) if self.is_on(Rule::NothingLost) => {
                 nothing_lost::declined_yet_applied(node, op, index)
             }
             _ => Ok(()),
@@ -97,10 +97,10 @@ impl Oracles {
         let mirror = &self.mirrors.nodes[slot];
         let unbound = mirror.quorum.all() & !self.lease_bound.bound_to(slot, mirror.term, at);
         let down = self.mirrors.nodes_where(|voter| !voter.up);
-        self.coverage.hit_if(unbound != 0, Mark::LeaseReadWithoutAll);
-        self.coverage.hit_if(unbound & down != 0, Mark::LeaseReadAfterCrash);
+        self.coverage.hit_if(unbound != 0, Point::LeaseReadWithoutAll);
+        self.coverage.hit_if(unbound & down != 0, Point::LeaseReadAfterCrash);
 
-        if self.is_on(OracleId::LeaseBound) {
+        if self.is_on(Rule::LeaseBound) {
             self.lease_bound.on_lease_read(&self.mirrors, slot, at)?;
         }
         Ok(())
@@ -110,7 +110,7 @@ impl Oracles {
         let slot = self.mirrors.slot(node);
         let state = RoleInTerm::of(&self.mirrors, slot);
         self.coverage.on_ready(state.role, ready.level, ready.min_index, ready.refused);
-        if !self.is_on(OracleId::ReadFreshness) {
+        if !self.is_on(Rule::ReadFreshness) {
             return Ok(());
         }
 
@@ -128,7 +128,7 @@ impl Oracles {
     }
 
     fn on_op_applied(&mut self, op: u64, index: LogIndex) -> Check {
-        if self.is_on(OracleId::NothingLost) {
+        if self.is_on(Rule::NothingLost) {
             self.nothing_lost.on_applied(&mut self.ops, op, index)?;
         }
         if self.ops.at(index) != Some(op) {
@@ -138,14 +138,14 @@ impl Oracles {
     }
 
     fn on_returned(&mut self, op: u64, is_read: bool, index: LogIndex) -> Check {
-        if self.is_on(OracleId::ReadFreshness) {
+        if self.is_on(Rule::ReadFreshness) {
             self.read_freshness.on_returned(op, is_read, index)?;
         }
         if is_read {
             return Ok(());
         }
 
-        if self.is_on(OracleId::NothingLost) {
+        if self.is_on(Rule::NothingLost) {
             self.nothing_lost.on_returned(&mut self.ops, op, index)?;
         }
         self.ops.record(op).returned = Some(index);
@@ -160,8 +160,8 @@ impl Oracles {
             return Ok(());
         }
 
-        self.coverage.hit_if(record.accepted, Mark::ProposalSuperseded);
-        if self.is_on(OracleId::NothingLost) {
+        self.coverage.hit_if(record.accepted, Point::ProposalSuperseded);
+        if self.is_on(Rule::NothingLost) {
             self.nothing_lost.on_refused(&mut self.ops, op)?;
         }
         Ok(())
