@@ -40,33 +40,31 @@ struct Endpoint {
 /// assert!(graph.order().is_err());
 /// ```
 #[derive(Clone, Debug, Default)]
-pub struct Graph {
+pub(crate) struct Graph {
     nodes: u32,
     edges: Vec<(u32, u32)>,
 }
 
 impl Graph {
     /// Creates a graph with `nodes` nodes, numbered from 0, and no edges.
-    #[must_use]
-    pub const fn new(nodes: u32) -> Self {
+    pub(crate) const fn new(nodes: u32) -> Self {
         Self { nodes, edges: Vec::new() }
     }
 
     /// Adds a node and returns its number.
-    pub const fn node(&mut self) -> u32 {
+    pub(crate) const fn node(&mut self) -> u32 {
         self.nodes += 1;
         self.nodes - 1
     }
 
     /// Adds the constraint that `before` precedes `after`. An edge from a node to itself is a
     /// cycle.
-    pub fn edge(&mut self, before: u32, after: u32) {
+    pub(crate) fn edge(&mut self, before: u32, after: u32) {
         self.edges.push((before, after));
     }
 
     /// Returns the estimated memory use in bytes.
-    #[must_use]
-    pub const fn bytes(&self) -> u64 {
+    pub(crate) const fn bytes(&self) -> u64 {
         self.edges.len() as u64 * 16 + self.nodes as u64 * 16
     }
 
@@ -75,7 +73,7 @@ impl Graph {
     ///
     /// `node` maps an index in `part` to that operation's node, or to `None` to skip it. This
     /// method also adds auxiliary nodes to the graph.
-    pub fn real_time<C, R>(
+    pub(crate) fn real_time<C, R>(
         &mut self,
         part: &[&Operation<C, R>],
         node: impl Fn(usize) -> Option<u32>,
@@ -116,7 +114,7 @@ impl Graph {
     ///
     /// # Errors
     /// If the graph has a cycle, returns the nodes of one cycle, each with an edge to the next.
-    pub fn order(&self) -> Result<Vec<u32>, Vec<u32>> {
+    pub(crate) fn order(&self) -> Result<Vec<u32>, Vec<u32>> {
         let count = self.nodes as usize;
 
         // The successors of node `n` are `targets[starts[n]..starts[n + 1]]`.

@@ -242,21 +242,11 @@ fn percent(length: usize) -> String {
 
 /// Escapes `text` for use in HTML content or attributes, and truncates it if it is very long.
 fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for (at, c) in text.chars().enumerate() {
-        if at == TEXT_CHARS_MAX {
-            escaped.push('…');
-            break;
-        }
-        match c {
-            '&' => escaped.push_str("&amp;"),
-            '<' => escaped.push_str("&lt;"),
-            '>' => escaped.push_str("&gt;"),
-            '"' => escaped.push_str("&quot;"),
-            _ => escaped.push(c),
-        }
+    let mut shown: String = text.chars().take(TEXT_CHARS_MAX).collect();
+    if shown.len() < text.len() {
+        shown.push('…');
     }
-    escaped
+    quick_xml::escape::escape(shown).into_owned()
 }
 
 #[cfg(test)]

@@ -243,7 +243,7 @@ pub fn suspect<M: Model + Clone>(
     Some(Suspicion { op: clue.op, first, settles: is_valid_until(u64::MAX) })
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "formats"))]
 mod tests {
     use super::*;
     use crate::{
@@ -255,6 +255,7 @@ mod tests {
             strings::{self, Strings},
         },
         reference,
+        tests::short_and_long,
     };
 
     /// Builds a history in which the operations run one after another.
@@ -320,13 +321,12 @@ mod tests {
     }
 
     /// Starting with a value is equivalent to writing that value before all other operations.
-    #[test]
-    fn beginning_with_a_value_is_writing_it_first() {
+    fn beginning_with_a_value_is_writing_it_first(rounds: u64) {
         let mut dice = Dice::new(31);
         let mut legal = 0;
         let mut illegal = 0;
 
-        for round in 0..6_000 {
+        for round in 0..rounds {
             let history = reference::random_kv(&mut dice, 6, round % 4);
             let value = dice.below(3);
             let starting = match round % 3 {
@@ -347,6 +347,7 @@ mod tests {
             if expected { legal += 1 } else { illegal += 1 }
         }
 
-        assert!(legal > 1_000 && illegal > 1_000, "{legal} {illegal}");
+        assert!(legal > rounds / 6 && illegal > rounds / 6, "{legal} {illegal}");
     }
+    short_and_long!(beginning_with_a_value_is_writing_it_first, 6_000);
 }

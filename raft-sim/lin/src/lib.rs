@@ -62,6 +62,9 @@
 //!
 //! The command `raft-sim check FILE` runs this checker on a file.
 //!
+//! Without the default feature `formats`, the crate has only [`check`], [`check_model`], the
+//! key-value model and [`jsonl::write`], and builds much faster.
+//!
 //! # Verdicts
 //!
 //! [`Verdict::Ok`] means that a valid order exists, and [`Verdict::Illegal`] means that none does.
@@ -81,29 +84,44 @@
 //! 5. While that search makes no progress, it looks for a few operations that contradict each other
 //!    whatever the rest did.
 
+#![cfg_attr(
+    not(feature = "formats"),
+    allow(
+        dead_code,
+        reason = "the search has helpers that only explanations and other models use"
+    )
+)]
+
 /// Compiles the example in the manual as a doctest.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/simulate/histories.md")]
 struct Manual;
 
 mod cut;
+#[cfg(feature = "formats")]
 mod erased;
+#[cfg(feature = "formats")]
 pub mod explain;
+#[cfg(feature = "formats")]
 pub mod formats;
+#[cfg(feature = "formats")]
 #[doc(hidden)]
 pub mod generate;
-#[doc(hidden)]
-pub mod graph;
+#[cfg(feature = "formats")]
+mod graph;
 mod hash;
 pub mod history;
+#[cfg(feature = "formats")]
 pub mod html;
 pub mod initial;
+pub mod jsonl;
 mod local;
 pub mod model;
 pub mod models;
 mod per_key;
 mod planted;
 pub mod quick;
+#[cfg(feature = "formats")]
 pub mod reference;
 pub mod register;
 #[doc(hidden)]
@@ -111,27 +129,28 @@ pub mod search;
 pub mod space;
 #[doc(hidden)]
 pub mod split;
+#[cfg(feature = "formats")]
 pub mod stream;
+#[cfg(feature = "formats")]
 pub mod weak;
 mod window;
 #[doc(hidden)]
 pub mod witness;
 
-#[cfg(test)]
+#[cfg(all(test, feature = "formats"))]
 mod tests;
 
-/// The former name of [`mod@reference`].
-#[doc(hidden)]
-pub use reference as twin;
-
 use core::fmt;
+#[cfg(feature = "formats")]
 pub use explain::{Contradiction, Explanation, Right};
+#[cfg(feature = "formats")]
 pub use formats::{FileOptions, FileReport, Format, ModelName, check_file};
 use history::{HistoryError, Operation, validate};
 use model::Model;
 use models::kv::Kv;
 use per_key::{CheckResult, KeyVerdict, check_key};
 use search::Cost;
+#[cfg(feature = "formats")]
 pub use weak::{Level, check_level};
 pub use witness::Witness;
 
@@ -400,6 +419,7 @@ fn search_keys<M: Model>(
 ///
 /// The work is bounded by an internal budget and by `stop`. If either ends it early, the
 /// explanation may not be minimal. Returns `None` if no explanation could be produced at all.
+#[cfg(feature = "formats")]
 pub fn explain<M: Model>(
     model: &M,
     history: &[Operation<M::Call, M::Reply>],
@@ -414,6 +434,7 @@ pub fn explain<M: Model>(
 ///
 /// The result also contains the operations that conflict, and the state that the operation which
 /// cannot be placed would have seen.
+#[cfg(feature = "formats")]
 pub fn contradiction<M: Model>(
     model: &M,
     history: &[Operation<M::Call, M::Reply>],

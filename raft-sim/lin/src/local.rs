@@ -11,7 +11,7 @@
 
 mod relaxed;
 mod sources;
-#[cfg(test)]
+#[cfg(all(test, feature = "formats"))]
 mod tests;
 
 use relaxed::Relaxed;

@@ -37,7 +37,7 @@ pub(super) enum Mistake {
     RootForgotten,
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "formats"))]
 mod switch {
     use core::cell::Cell;
 
@@ -60,16 +60,18 @@ mod switch {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "formats"))]
 pub(super) use switch::{planted, with};
 
 /// Returns `false`, because bugs are never injected outside tests.
-#[cfg(not(test))]
+#[cfg(not(all(test, feature = "formats")))]
 pub(super) const fn planted(_mistake: Mistake) -> bool {
     false
 }
 
+#[cfg(feature = "formats")]
 #[test]
+#[ignore = "a long campaign, which .ci/nightly/checker runs"]
 fn every_planted_line_is_noticed_by_the_comparison() {
     use crate::reference::{Subject, campaign};
 

@@ -11,6 +11,7 @@ mod verdict;
 
 use std::{path::Path, time::Duration};
 
+use bytesize::ParseOptions;
 use input::{Found, Source};
 use raft_json::{Value, json};
 
@@ -22,8 +23,8 @@ use crate::{
     lin::{
         Budget, Level, Verdict,
         formats::{
-            FileAnswer, FileOptions, Format, Initial, ModelName, ReadOptions, Unused, Violation,
-            check_file_as, convert_as,
+            Assumption, FileAnswer, FileOptions, Format, Initial, ModelName, ReadOptions, Unused,
+            Violation, check_file_as, convert,
         },
         history::HistoryError,
         html,
@@ -43,7 +44,7 @@ pub(super) fn run(args: &CheckArgs) -> Result<Exit, CliError> {
         level: parse_name("level", Some(&args.level), Level::ALL, Level::name)?.unwrap_or_default(),
         budget: Budget {
             configurations: args.configurations,
-            memory_bytes: args.memory.saturating_mul(1 << 20),
+            memory_bytes: memory_bytes(&args.memory)?,
         },
         explain: args.explain || args.html.is_some(),
     };
@@ -67,6 +68,10 @@ pub(super) fn run(args: &CheckArgs) -> Result<Exit, CliError> {
     }
     read.initial = initial;
     read.ignored_fields.clone_from(&args.ignore_field);
+    for name in &args.assume {
+        let assumption = parse_name("assumption", Some(name), Assumption::ALL, Assumption::name)?;
+        read.assumptions.extend(assumption);
+    }
     if let Some(to) = parse_name("format", args.convert.as_deref(), Format::ALL, Format::name)? {
         return convert_file(args, &options, &read, to, time_ms);
     }
@@ -302,7 +307,7 @@ fn convert_file(
 
     let content = Source::file(path.clone()).read(&options.budget)?;
     let watch = Stopwatch::start();
-    let (text, unused) = convert_as(&content, options, read, to, &mut || watch.millis() >= time_ms)
+    let (text, unused) = convert(&content, options, read, to, &mut || watch.millis() >= time_ms)
         .map_err(|error| Failure::of(path, &error).error)?;
 
     warn(path, &unused);
@@ -333,6 +338,21 @@ fn millis_us(took: Duration) -> String {
 /// Formats a duration as seconds with six decimal places.
 fn seconds_us(took: Duration) -> String {
     format!("{}.{:06}", took.as_secs(), took.subsec_micros())
+}
+
+/// Parses `--memory`. `8G` is rejected, because programs differ in whether it means GB or GiB.
+fn memory_bytes(text: &str) -> Result<u64, CliError> {
+    let has_unit = text.contains(char::is_alphabetic);
+    let size = format!("{text}{}", if has_unit { "" } else { "MiB" });
+
+    match ParseOptions::default().reject_short_units().parse(&size) {
+        Ok(size) => Ok(size.as_u64()),
+        Err(_) => Err(CliError::BadValue {
+            what: "--memory".into(),
+            given: text.to_owned(),
+            expected: "a size with a full unit, such as 8GiB or 8GB".into(),
+        }),
+    }
 }
 
 fn parse_name<T: Copy>(

@@ -5,9 +5,9 @@
 //! may be a feature of a newer release.
 
 mod file_role;
+mod unique_keys;
 
 use raft_json::Value;
-use raft_lin::formats::datum::Datum;
 use serde::Deserialize;
 
 pub(crate) use self::file_role::FileRole;
@@ -48,8 +48,7 @@ impl HandWritten {
 
         let lists_faults = fields.get("faults").is_some();
         let mut mistakes = spelling::mistakes(schedule);
-        // Unlike a `Value`, a `Datum` rejects a field that occurs twice.
-        if let Err(error) = raft_json::from_str::<Datum>(&text) {
+        if let Err(error) = raft_json::from_str::<unique_keys::UniqueKeys>(&text) {
             mistakes.push(error.to_string());
         }
         mistakes.extend(plan_mistakes(schedule));

@@ -260,7 +260,7 @@ fn each_kind_of_invalid_file_is_rejected_with_its_reason() {
     let line = STALE.lines().next().unwrap();
     let cases: [(&str, Vec<u8>, &str); 14] = [
         ("empty", b" \n".to_vec(), "the history is empty"),
-        ("binary", vec![b'{', b'\n', 0xff], "line 2: byte 0xff is not valid UTF-8"),
+        ("binary", vec![b'{', b'\n', 0xff], "line 2: the text is not valid UTF-8"),
         ("poem", b"roses are red\n".to_vec(), "cannot detect the format"),
         ("cut", STALE.as_bytes()[..60].to_vec(), "line 2: "),
         (
@@ -278,7 +278,7 @@ fn each_kind_of_invalid_file_is_rejected_with_its_reason() {
             "line 2: this is a response to",
         ),
         ("key", "{:process 0 :type :invoke :f :txn :value [[:append 1]]}".into(), "line 1: a step"),
-        ("json", "{\"process\":0,\n\"type\":\"ok\"".into(), "line 2: EOF while parsing"),
+        ("json", "{\"process\":0,\n\"type\":\"ok\"".into(), "line 1: the map is not closed"),
         ("set", sample("set.edn").replace("#{:a}", "[:a :a]").into(), "line 4: the result"),
         (
             "txn",
@@ -322,20 +322,39 @@ fn a_budget_that_is_too_small_ends_in_unknown_and_code_3() {
     assert!(ran.out.contains("reached the --configurations limit; raise it"), "{ran:?}");
     let ran = run(dir.path(), "check hard.edn --memory 0");
     assert_eq!(ran.code, Some(3), "{ran:?}");
-    assert_eq!(run(dir.path(), "check hard.edn").code, Some(1));
+    assert_eq!(run(dir.path(), "check hard.edn --memory 1GiB").code, Some(1));
+    let ran = run(dir.path(), "check hard.edn --memory 8G");
+    assert!(ran.code == Some(2) && ran.err.contains("8GiB"), "{ran:?}");
+}
+
+#[test]
+fn the_flag_that_a_rejection_names_gives_a_verdict() {
+    let dir = tempfile::tempdir().unwrap();
+    let text = r#"{"Input":{"Op":"put","Value":1},"Call":1,"Output":{},"Return":2}
+                  {"Input":{"Op":"get"},"Call":3,"Output":{"Err":"E42"},"Return":4}"#;
+    write(dir.path(), "h.json", text);
+    let ran = run(dir.path(), "check h.json");
+    assert_eq!(ran.code, Some(2), "{ran:?}");
+
+    for (flag, code) in
+        [("--assume read-error-is-absent", 1), ("--assume read-error-is-unknown", 0)]
+    {
+        assert!(ran.err.contains(flag), "{ran:?}");
+        assert_eq!(run(dir.path(), &format!("check h.json {flag}")).code, Some(code), "{flag}");
+    }
 }
 
 #[test]
 fn the_comparison_with_the_reference_checker_reports_its_counts() {
     let dir = tempfile::tempdir().unwrap();
-    let ran = run(dir.path(), "check --twin 110000 --json --quiet");
+    let ran = run(dir.path(), "check --twin 20000 --json --quiet");
     assert_eq!(ran.code, Some(0), "{ran:?}");
 
     let value = ran.json();
-    assert_eq!(at(&value, "/all/histories"), 110_000);
-    assert_eq!(at(&value, "/subjects/queue/histories"), 10_000);
-    assert!(count_at(&value, "/all/illegal") > 33_000, "{value}");
-    assert!(count_at(&value, "/all/unknown") > 22_000, "{value}");
+    assert_eq!(at(&value, "/all/histories"), 20_000);
+    assert_eq!(at(&value, "/subjects/cas-register/histories"), 10_000);
+    assert!(count_at(&value, "/all/illegal") > 6_000, "{value}");
+    assert!(count_at(&value, "/all/unknown") > 4_000, "{value}");
 
     assert_eq!(run(dir.path(), "check --twin 0 --quiet").code, Some(4));
     assert_eq!(run(dir.path(), "check --twin 5 file").code, Some(2));

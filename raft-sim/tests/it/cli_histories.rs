@@ -147,7 +147,7 @@ fn every_sample_gets_its_verdict_and_its_message() {
 
         check keyed_lists_that_may_be_values.edn
         ---- 2
-        raft-sim: `keyed_lists_that_may_be_values.edn`: the values could be [key value] pairs or plain lists: if they are [key value] pairs, the history is valid, and otherwise it is a violation; pass --keyed if the values have keys, or --whole if they do not
+        raft-sim: `keyed_lists_that_may_be_values.edn`: the values could be [key value] pairs or plain lists; pass --keyed if they have keys, or --whole if they do not
 
         check keyed_locks.edn
         ---- 1
@@ -177,7 +177,7 @@ fn every_sample_gets_its_verdict_and_its_message() {
 
         check logs_joined_behind_each_other.jsonl
         ---- 2
-        raft-sim: `logs_joined_behind_each_other.jsonl`: the times decrease on line 5: if the lines are sorted by time, the history is valid, and otherwise it is a violation; sort the lines by time, or pass --ignore-field time if the order of the lines is correct; among equal times, put invocations before the completions of other clients
+        raft-sim: `logs_joined_behind_each_other.jsonl`: line 5: the times decrease, and the history is valid only in the order of the times; sort the lines by time, with invocations before other clients' completions of the same time, or pass --ignore-field time if the order of the lines is correct
 
         check long_fork.edn
         ---- 1
@@ -207,7 +207,7 @@ fn every_sample_gets_its_verdict_and_its_message() {
 
         check python_prints_dictionaries.txt
         ---- 2
-        raft-sim: `python_prints_dictionaries.txt`: line 1: key must be a string (column 2); this looks like a printed Python dictionary, so write it with json.dumps instead
+        raft-sim: `python_prints_dictionaries.txt`: line 1: expected a key in double quotes, found "'process': 0, 'type'"; write the file with a JSON encoder, such as Python's json.dumps
 
         check question_of_a_read_holds_its_answer.edn
         ---- 0
@@ -221,7 +221,6 @@ fn every_sample_gets_its_verdict_and_its_message() {
         ---- 1
         records_in_a_vector.edn: NOT LINEARIZABLE: dequeue 2, but no operation added that value (2 operations, 0 with unknown outcome, model queue)
           records_in_a_vector.edn:3: client 2: dequeue 2 (completed on line 4)
-          hint: the history is valid with another initial state; if the test started in that state, pass --initial '[2]'
           hint: the model `queue` requires first-in, first-out order
           ignored: the field `error`
 
@@ -347,7 +346,6 @@ fn encodings_line_ends_and_packing_change_nothing() {
         for (how, content) in [
             ("a byte-order mark", format!("\u{feff}{text}").into_bytes()),
             ("UTF-16", [&b"\xff\xfe"[..], &little].concat()),
-            ("UTF-16 without a mark", little),
             ("Windows line ends", text.replace('\n', "\r\n").into_bytes()),
             ("old Macintosh line ends", text.replace('\n', "\r").into_bytes()),
             ("no line end at the end", text.trim_end().as_bytes().to_vec()),

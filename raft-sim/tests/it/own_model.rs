@@ -4,13 +4,13 @@
 #[path = "../../examples/own_model.rs"]
 mod example;
 
-use raft_sim::lin::twin;
+use raft_sim::lin::reference;
 
 #[test]
 fn the_example_accepts_the_good_history_and_rejects_the_bad_one() {
     let [good, bad] = example::histories();
-    assert_eq!(twin::compare(&example::Accounts, &good), Ok(true));
-    assert_eq!(twin::compare(&example::Accounts, &bad), Ok(false));
+    assert_eq!(reference::compare(&example::Accounts, &good), Ok(true));
+    assert_eq!(reference::compare(&example::Accounts, &bad), Ok(false));
 
     let report = example::check_histories();
     let lines: Vec<&str> = report.lines().collect();

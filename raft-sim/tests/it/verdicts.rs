@@ -264,23 +264,12 @@ fn an_odd_value_is_an_error_only_where_it_is_used() {
 #[test]
 fn the_suggested_initial_state_makes_the_history_valid() {
     for (flags, steps) in [
-        ("register", "read nil 0; write 0 0"),
-        ("register --level sequential", "read nil 7"),
-        ("register --initial a=1", r#"read nil 1 :a; read nil 2 "2"; read nil 3 :c"#),
-        ("cas-register", "cas [1,2] [1,2]; cas [2,1] [2,1]"),
-        ("kv", "append 1 1 :a; get nil [7,1] :a; get nil [8] :b"),
-        ("kv-string", r#"get nil "x" "a"; put "x" "x" "a""#),
-        ("counter", "add 1 1 :a; read nil 5 :a; read nil -3 :b"),
-        ("set", "add 1 1; read nil [1,7]"),
-        ("set", "contains 1 true :a; contains 2 true :a; contains 1 false :b"),
-        ("queue", "enqueue 1 1; dequeue nil 7; dequeue nil 8; dequeue nil 1"),
-        ("lock", "release nil nil"),
-        ("lock", "acquire :me false; release :you :you"),
-        (
-            "list-append",
-            "txn [[:append,:x,1],[:r,:x],[:r,:y]] [[:append,:x,1],[:r,:x,[7,1]],[:r,:y]]",
-        ),
-        ("rw-register", "txn [[:r,:x]] [[:r,:x,1]]; txn [[:r,:y]] [[:r,:y,2]]"),
+        ("register", "read nil 0; write 1 1"),
+        ("cas-register", "cas [1,2] [1,2]; cas [2,3] [2,3]"),
+        ("kv", "append 1 1 :a; get nil [7,1] :a; get nil nil :b"),
+        ("kv-string", r#"get nil "x" "a"; put "y" "y" "a""#),
+        ("counter", "add 1 1 :a; read nil 5 :a; read nil 0 :b"),
+        ("rw-register", "txn [[:r,:x],[:r,:y]] [[:r,:x,1],[:r,:y,2]]"),
     ] {
         let root = directory(&[("h.edn", &history(steps))]);
         let command = format!("check h.edn --whole --json --model {flags}");

@@ -225,6 +225,7 @@ fn an_unwritten_value_is_found_without_trying_every_order() {
 }
 
 #[test]
+#[ignore = "a long history, which .ci/nightly/checker checks"]
 fn a_stale_read_late_in_a_long_history_has_a_small_explanation() {
     let found = explained(&Kv, &misread(7));
     assert!(found.explanation.core.len() <= 6, "{:?}", found.explanation.core);

@@ -3,19 +3,18 @@
 use std::collections::BTreeMap;
 
 use super::{
-    FileOptions, FileReport, Initial, ModelName, PairedFile, ParsedFile,
+    Assumption, FileOptions, FileReport, Initial, ModelName, PairedFile, ParsedFile,
     codec::format_value,
     datum::Datum,
     decoded::DecodedHistory,
     describe::{Explainer, Violation, is_spelled_alike, spelled},
     events::{Event, Lines, PairedEvents},
     failed::{self, Finding},
-    file::{Ambiguities, File, Interpretation},
+    fields::is_among,
+    file::File,
     initial::initial_flag_value,
     limits::{reported, shorten},
-    omitted::{OmittedResult, OmittedZeros},
     order::Order,
-    suggest::InitialSearch,
     unused::Unused,
 };
 use crate::{
@@ -26,13 +25,6 @@ use crate::{
     initial::{Starting, suspect},
 };
 
-/// The most combinations of omitted results that are checked one by one.
-const COMBINATIONS_MAX: usize = 16;
-
-/// The advice for a file whose verdict depends on an omitted result.
-const RECORD_RESULTS: &str =
-    "record every result, with null for an absent key, and do not mark that field `omitempty`";
-
 /// Options for interpreting a history file where its contents are ambiguous.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -42,22 +34,29 @@ pub struct ReadOptions {
     pub keyed: Option<bool>,
     /// The state of the objects before the first operation.
     pub initial: Initial,
-    /// The names of unknown fields that do not matter. Without this, a file is rejected if such a
-    /// field may hold a value, a key or an outcome. The names `time` and `delete-result` are
-    /// accepted too.
+    /// The names of fields that do not matter. Without this, a file is rejected if an unknown field
+    /// may hold a value, a key or an outcome. The name `time` stands for all timestamps of events,
+    /// and `delete-result` for the results of deletes.
     pub ignored_fields: Vec<String>,
+    /// The meaning of missing values, missing success flags and errors of reads.
+    pub assumptions: Vec<Assumption>,
 }
 
 impl ReadOptions {
-    /// Returns the interpretation that is tried first.
-    pub(super) fn interpretation(&self) -> Interpretation<'_> {
-        Interpretation {
-            keyed: self.keyed,
-            order: Order::Lines,
-            key_field: None,
-            omitted_result: OmittedResult::Nil,
-            ignored_fields: &self.ignored_fields,
-        }
+    pub(super) fn ignores(&self, name: &str) -> bool {
+        is_among(name, &self.ignored_fields)
+    }
+
+    pub(super) fn assumes(&self, assumption: Assumption) -> bool {
+        self.assumptions.contains(&assumption)
+    }
+
+    /// Returns two of the assumptions that contradict each other.
+    pub(super) fn contradiction(&self) -> Option<(Assumption, Assumption)> {
+        self.assumptions.iter().find_map(|&one| {
+            let other = self.assumptions.iter().find(|&&other| one.contradicts(other))?;
+            Some((one, *other))
+        })
     }
 }
 
@@ -102,9 +101,9 @@ impl FileAnswer {
 /// violation is minimized.
 ///
 /// # Errors
-/// Fails if the content cannot be parsed as a history, if ignoring a part of it could change the
-/// verdict, or if it is ambiguous and its two interpretations give different verdicts. Returns
-/// [`HistoryError::Limit`] if reading exceeds the memory budget or is stopped.
+/// Fails if the content cannot be parsed as a history, or if it is ambiguous and `read` does not
+/// settle its meaning. Returns [`HistoryError::Limit`] if reading exceeds the memory budget or is
+/// stopped.
 pub fn check_file_as(
     content: &[u8],
     options: &FileOptions,
@@ -112,211 +111,88 @@ pub fn check_file_as(
     stop: &mut dyn FnMut() -> bool,
     enough: &mut dyn FnMut() -> bool,
 ) -> Result<FileAnswer, HistoryError> {
-    check_interpretations(content, options, read, stop, enough)
-        .map(FileAnswer::shortened)
-        .map_err(reported)
+    let mut check_in = |order| check_in_order(content, options, read, order, stop, enough);
+    check_both_orders(&mut check_in, options.level).map(FileAnswer::shortened).map_err(reported)
 }
 
-/// Checks each plausible interpretation of `content`, and returns their common verdict.
-fn check_interpretations(
-    content: &[u8],
-    options: &FileOptions,
-    read: &ReadOptions,
-    stop: &mut dyn FnMut() -> bool,
-    enough: &mut dyn FnMut() -> bool,
-) -> Result<FileAnswer, HistoryError> {
-    let mut check_as = |interpretation: Interpretation<'_>| {
-        check_interpretation(content, options, read, interpretation, stop, enough)
-    };
-    let mut interpretation = read.interpretation();
-    let Attempt { ambiguities, mut answer } = check_as(interpretation);
-
-    if ambiguities.keyed {
-        let other = Interpretation { keyed: Some(true), ..interpretation };
-        match (check_as(other).answer, answer) {
-            (Err(limit @ HistoryError::Limit { .. }), _) => return Err(limit),
-            (Err(_), whole) => answer = whole,
-            (Ok(keyed), Err(_)) => {
-                interpretation = other;
-                answer = Ok(keyed);
-            }
-            (Ok(keyed), Ok(whole)) => {
-                answer = require_same_verdict(
-                    whole,
-                    keyed,
-                    "the values could be [key value] pairs or plain lists",
-                    "if they are [key value] pairs",
-                    "pass --keyed if the values have keys, or --whole if they do not",
-                );
-            }
-        }
-    }
-
-    let mut answer = answer?;
-    if let Some(line) = ambiguities.decrease {
-        let by_time = check_as(Interpretation { order: Order::Times, ..interpretation });
-        answer = require_same_verdict(
-            answer,
-            by_time.answer?,
-            &format!("the times decrease on line {line}"),
-            "if the lines are sorted by time",
-            "sort the lines by time, or pass --ignore-field time if the order of the lines is correct; \
-             among equal times, put invocations before the completions of other clients",
-        )?;
-
-        // The weaker levels ignore the order between clients.
-        if let Some(line) = by_time.ambiguities.tie
-            && options.level == Level::Linearizable
-            && matches!(answer.file.report.verdict, Verdict::Illegal(_))
-        {
-            let order = Order::TimesWithOverlappingTies;
-            answer = require_same_verdict(
-                answer,
-                check_as(Interpretation { order, ..interpretation }).answer?,
-                &format!("several clients begin their next operation at the time of line {line}"),
-                "if all operations at such a time overlap",
-                "record finer times, or pass --ignore-field time if the order of the lines is correct",
-            )?;
-        }
-    }
-
-    for (position, name) in ambiguities.key_fields.iter().enumerate() {
-        let field_as_key = Interpretation { key_field: Some(position), ..interpretation };
-        let keyed = match check_as(field_as_key).answer {
-            Ok(keyed) => keyed,
-            Err(limit @ HistoryError::Limit { .. }) => return Err(limit),
-            // The model accepts no such key.
-            Err(_) => continue,
-        };
-        let name = name.escape_debug();
-        answer = require_same_verdict(
-            answer,
-            keyed,
-            &format!("the field `{name}` is unknown"),
-            "if it is a key",
-            &format!("put it in `key`, or pass --ignore-field {name} if it does not matter"),
-        )?;
-    }
-
-    if let Some(OmittedZeros { line, combinations }) = ambiguities.omitted_zeros {
-        let mut alternatives = vec![(OmittedResult::Zero, "if such reads returned a zero")];
-        if matches!(answer.file.report.verdict, Verdict::Illegal(_)) {
-            alternatives.extend(mixed_results(combinations));
-        }
-
-        for (omitted_result, condition) in alternatives {
-            let other = match check_as(Interpretation { omitted_result, ..interpretation }).answer {
-                Ok(other) => other,
-                Err(limit @ HistoryError::Limit { .. }) => return Err(limit),
-                // The level accepts no unknown outcome here, so the violation is not confirmed.
-                Err(_) if omitted_result == OmittedResult::Unknown => {
-                    let reason = format!(
-                        "this read has no result, so it may have returned nil or a zero; {RECORD_RESULTS}"
-                    );
-                    return Err(HistoryError::Line { line, reason });
-                }
-                // The model accepts no such result.
-                Err(_) => break,
-            };
-            answer = require_same_verdict(
-                answer,
-                other,
-                &format!("the read on line {line} has no result"),
-                condition,
-                RECORD_RESULTS,
-            )?;
-        }
-    }
-
-    match ambiguities.unclear_outcome.or(ambiguities.unchecked) {
-        Some(error) if matches!(answer.file.report.verdict, Verdict::Ok { .. }) => Err(error),
-        _ => Ok(answer),
-    }
-}
-
-/// Returns the interpretations that cover all `combinations` of omitted results, each with the
-/// condition that describes it in an error.
-fn mixed_results(combinations: usize) -> Vec<(OmittedResult, &'static str)> {
-    if combinations > COMBINATIONS_MAX {
-        return vec![(OmittedResult::Unknown, "if such reads may have returned any value")];
-    }
-
-    // The last combination is `OmittedResult::Zero`, which the caller checks first.
-    let condition = "for some choice of nil or a zero in each such read";
-    (0..combinations - 1).map(|number| (OmittedResult::Combination(number), condition)).collect()
-}
-
-/// The result of checking one interpretation of a file.
+/// The result of checking the events of a file in one order.
 struct Attempt {
-    /// The other interpretations to try. One of them may succeed even if `answer` is an error.
-    ambiguities: Ambiguities,
-    answer: Result<FileAnswer, HistoryError>,
+    answer: FileAnswer,
+    /// See [`File::doubtful_line`].
+    doubtful_line: Option<usize>,
 }
 
-/// Checks one interpretation of `content`.
-fn check_interpretation(
-    content: &[u8],
-    options: &FileOptions,
-    read: &ReadOptions,
-    interpretation: Interpretation<'_>,
-    stop: &mut dyn FnMut() -> bool,
-    enough: &mut dyn FnMut() -> bool,
-) -> Attempt {
-    let mut file = match File::read(content, options, interpretation, stop) {
-        Ok(file) => file,
-        Err(error) => return Attempt { ambiguities: Ambiguities::default(), answer: Err(error) },
-    };
-    let ambiguities = core::mem::take(&mut file.ambiguities);
-
-    let answer = file.select_model(options).and_then(|model| {
-        let File { format, events, clients, unused, .. } = file;
-        let mut hints: Vec<String> = similar_keys_hint(&events).into_iter().collect();
-        let overdrawn = if model == ModelName::Bank { overdraft_hint(&events) } else { None };
-
-        let reread = || {
-            let mut file = File::read(content, options, interpretation, &mut || false).ok()?;
-            let model = file.select_model(options).ok()?;
-            Some(ParsedFile { format, model, events: file.events, clients: file.clients })
-        };
-        let file = PairedFile::new(ParsedFile { format, model, events, clients })?;
-        let mut answer = check(file, &reread, options, read, stop, enough)?;
-
-        hints.append(&mut answer.hints);
-        if answer.violation.is_some() {
-            if let Some(hint) = overdrawn {
-                hints.push(hint);
-            }
-            if model == ModelName::Queue {
-                hints.push("the model `queue` requires first-in, first-out order".to_owned());
-            }
-        }
-        Ok(FileAnswer { hints, unused, ..answer })
-    });
-    Attempt { ambiguities, answer }
-}
-
-/// Returns `first` if both interpretations have the same kind of verdict, an unknown verdict if
-/// either has one, and otherwise an error that describes the ambiguity.
-fn require_same_verdict(
-    first: FileAnswer,
-    other: FileAnswer,
-    doubt: &str,
-    condition: &str,
-    advice: &str,
+/// Checks a file in the order of its lines. If its times decrease, also checks it in the order of
+/// the times, and fails unless the verdicts agree.
+fn check_both_orders(
+    check_in: &mut dyn FnMut(Order) -> Result<Attempt, HistoryError>,
+    level: Level,
 ) -> Result<FileAnswer, HistoryError> {
-    let (is, is_otherwise) = match (&first.file.report.verdict, &other.file.report.verdict) {
-        (Verdict::Ok { .. }, Verdict::Illegal(_)) => ("a violation", "valid"),
-        (Verdict::Illegal(_), Verdict::Ok { .. }) => ("valid", "a violation"),
-        (Verdict::Ok { .. } | Verdict::Illegal(_), Verdict::Unknown { .. }) => {
-            return Ok(FileAnswer { unused: first.unused, ..other });
+    let by_line = check_in(Order::Lines)?;
+    // The weaker levels ignore the order between clients.
+    let Some(line) = by_line.doubtful_line.filter(|_| level == Level::Linearizable) else {
+        return Ok(by_line.answer);
+    };
+    let by_time = check_in(Order::Times)?;
+
+    let verdicts = [&by_line, &by_time].map(|attempt| &attempt.answer.file.report.verdict);
+    let doubt = match (verdicts, by_time.doubtful_line) {
+        ([Verdict::Ok { .. }, Verdict::Illegal(_)], _) => {
+            "the history is valid only in the order of the lines; sort them by time".to_owned()
         }
-        _ => return Ok(first),
+        ([Verdict::Illegal(_), Verdict::Ok { .. }], _) => {
+            "the history is valid only in the order of the times; sort the lines by time, with \
+             invocations before other clients' completions of the same time"
+                .to_owned()
+        }
+        ([Verdict::Illegal(_), Verdict::Illegal(_)], Some(tie)) => format!(
+            "several clients begin their next operation at the time of line {tie}, in an unknown \
+             order; record finer times"
+        ),
+        ([Verdict::Ok { .. } | Verdict::Illegal(_), Verdict::Unknown { .. }], _) => {
+            return Ok(FileAnswer { unused: by_line.answer.unused, ..by_time.answer });
+        }
+        _ => return Ok(by_line.answer),
     };
 
     let reason = format!(
-        "{doubt}: {condition}, the history is {is}, and otherwise it is {is_otherwise}; {advice}"
+        "the times decrease, and {doubt}, or pass --ignore-field time if the order of the lines is \
+         correct"
     );
-    Err(HistoryError::Format { reason })
+    Err(HistoryError::Line { line, reason })
+}
+
+fn check_in_order(
+    content: &[u8],
+    options: &FileOptions,
+    read: &ReadOptions,
+    order: Order,
+    stop: &mut dyn FnMut() -> bool,
+    enough: &mut dyn FnMut() -> bool,
+) -> Result<Attempt, HistoryError> {
+    let file = File::read(content, options, read, order, stop)?;
+    let doubtful_line = file.doubtful_line;
+    let (file, unused) = ParsedFile::new(file, options)?;
+    let model = file.model;
+
+    let mut hints: Vec<String> = similar_keys_hint(&file.events).into_iter().collect();
+    let model_hint = match model {
+        ModelName::Bank => overdraft_hint(&file.events),
+        ModelName::Queue => Some("the model `queue` requires first-in, first-out order".to_owned()),
+        _ => None,
+    };
+
+    let reread = || {
+        let file = File::read(content, options, read, order, &mut || false).ok()?;
+        ParsedFile::new(file, options).ok().map(|(file, _)| file)
+    };
+    let mut answer = check(PairedFile::new(file)?, &reread, options, read, stop, enough)?;
+
+    hints.append(&mut answer.hints);
+    if answer.violation.is_some() {
+        hints.extend(model_hint);
+    }
+    Ok(Attempt { answer: FileAnswer { hints, unused, ..answer }, doubtful_line })
 }
 
 /// Returns a hint to use `bank-overdrawn` if some read shows a negative balance.
@@ -380,7 +256,7 @@ fn check(
     let initial_states = initial.states(&mut *decoded)?;
     let history = decoded.operations();
     let model = initial_states.of(decoded.model(), &history);
-    let CheckResult { report, found, guess, wants_hints } =
+    let CheckResult { report, found, guess } =
         check_and_explain(decoded.model(), &model, &history, options, read, stop, enough)
             .map_err(|error| with_line(error, &history, &lines))?;
 
@@ -430,17 +306,8 @@ fn check(
             // failed operations cannot be the cause.
             let hint = match failed {
                 Some(Finding::Observed(hint)) => Some(hint),
-                Some(Finding::Unrelated) | None if hint.is_none() && wants_hints => {
-                    let search = InitialSearch {
-                        model: name,
-                        level: options.level,
-                        stated: &read.initial,
-                        history: &history,
-                        stop,
-                    };
-                    initial_hint(&mut *decoded, search, illegal.stuck, guess)
-                }
-                _ => hint,
+                Some(Finding::Unrelated) | None => hint.or_else(|| initial_hint(&*decoded, guess?)),
+                Some(Finding::Undecided) => hint,
             };
             if let Some(hint) = hint {
                 answer.hints.push(hint);
@@ -450,28 +317,9 @@ fn check(
     Ok(answer)
 }
 
-/// Returns a hint to pass `--initial`. The hint names the value of `guess`, unless `search` finds
-/// values that explain more of the history.
-fn initial_hint(
-    decoded: &mut dyn DecodedHistory,
-    mut search: InitialSearch<'_>,
-    stuck: u64,
-    guess: Option<InitialValueGuess>,
-) -> Option<String> {
-    let explains_all = guess.as_ref().is_some_and(|guess| guess.explains_all);
-    let explains_key = guess.as_ref().is_some_and(|guess| guess.explains_key);
-    if !explains_all
-        && let Some(flags) = search.flags(decoded, stuck)
-        && (flags.len() > 1 || !explains_key || search.model.has_transactions())
-    {
-        return Some(format!(
-            "the history is valid with another initial state; if the test started in that state, \
-             pass --initial {}",
-            flags.join(" --initial ")
-        ));
-    }
-
-    let InitialValueGuess { state, reader, explains_all, explains_key } = guess?;
+/// Returns a hint to pass `--initial` with the value of `guess`.
+fn initial_hint(decoded: &dyn DecodedHistory, guess: InitialValueGuess) -> Option<String> {
+    let InitialValueGuess { state, reader, explains_all, explains_key } = guess;
     let value = decoded.begun(&state)?;
     // Name the key unless the initial value works for all keys, because the others may start empty.
     let name = Some(decoded.key_of(reader)).filter(|name| !explains_all && *name != Datum::Nil);
@@ -493,8 +341,6 @@ struct CheckResult {
     /// The minimized conflict, if one was found.
     found: Option<Contradiction<State>>,
     guess: Option<InitialValueGuess>,
-    /// Whether there is a violation, and the caller allows any time for describing it.
-    wants_hints: bool,
 }
 
 /// A value that was read but never written, and so may have been the initial state.
@@ -519,8 +365,6 @@ fn check_and_explain(
     enough: &mut dyn FnMut() -> bool,
 ) -> Result<CheckResult, HistoryError> {
     let report = check_level(model, history, options.level, &options.budget, stop)?;
-    let is_illegal = matches!(report.verdict, Verdict::Illegal(_));
-    let wants_hints = is_illegal && (options.explain || !enough());
 
     let mut found = None;
     let mut guess = None;
@@ -533,7 +377,7 @@ fn check_and_explain(
             guess = infer_initial_state(plain, history, illegal, &mut until);
         }
     }
-    Ok(CheckResult { report, found, wants_hints: wants_hints || guess.is_some(), guess })
+    Ok(CheckResult { report, found, guess })
 }
 
 fn infer_initial_state(

@@ -3,7 +3,7 @@
 //! A 64-bit float cannot tell nanoseconds of the current year apart, so a decimal number is parsed
 //! from its digits.
 
-use std::time::UNIX_EPOCH;
+use jiff::{fmt::temporal::Pieces, tz::Offset};
 
 use super::{codec::format_value, datum::Datum};
 
@@ -15,7 +15,7 @@ const ONE: i128 = 10_i128.pow(PLACES);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Time {
     pub(super) scaled: i128,
-    /// Whether the file gives a date or a time of day. Its unit is then the second.
+    /// Whether the file gives a date. Its unit is then the second.
     pub(super) is_date: bool,
 }
 
@@ -24,7 +24,7 @@ impl Time {
         Self { scaled: number as i128 * ONE, is_date: false }
     }
 
-    /// Parses a number, a date with a time, or a time of day.
+    /// Parses a number, or a date with a time.
     pub(super) fn parse(value: &Datum) -> Result<Self, String> {
         let number = |scaled| Self { scaled, is_date: false };
         let parsed = match value {
@@ -82,43 +82,14 @@ fn decimal(text: &str) -> Option<i128> {
     if shift < 0 { Some(number / factor) } else { number.checked_mul(factor) }
 }
 
-/// Parses RFC 3339, also with a space for the `T`, without a zone, without a date, or as Go prints
-/// it.
+/// Parses RFC 3339. A date without an offset counts as UTC, which keeps the order of such dates.
 fn date(text: &str) -> Option<i128> {
-    if text.starts_with("0001-01-01") {
-        // This is the zero value of Go's `time.Time`.
-        return Some(0);
-    }
+    const NANOSECOND: i128 = ONE / 1_000_000_000;
 
-    let has_day = text.as_bytes().get(2) != Some(&b':');
-    let text = if has_day { text.to_ascii_uppercase() } else { format!("1970-01-02T{text}") };
-    let (seconds, rest) = text.split_at_checked("2026-01-31T10:00:00".len())?;
-    let seconds = humantime::parse_rfc3339_weak(seconds).ok()?.duration_since(UNIX_EPOCH).ok()?;
-
-    let (fraction, zone) = match rest.strip_prefix(['.', ',']) {
-        Some(rest) => rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count()),
-        None => ("", rest),
-    };
-    let utc_seconds = i128::from(seconds.as_secs()) - utc_offset(zone)?;
-    Some(utc_seconds * ONE + decimal(&format!("0.{fraction}"))?)
-}
-
-/// Parses a zone such as `+01:00` into the number of seconds by which it is ahead of UTC.
-fn utc_offset(zone: &str) -> Option<i128> {
-    let offset = zone.split_whitespace().next().unwrap_or("Z");
-    if matches!(offset, "Z" | "UTC" | "GMT") {
-        return Some(0);
-    }
-
-    let sign = match offset.as_bytes()[0] {
-        b'+' => 1,
-        b'-' => -1,
-        _ => return None,
-    };
-    let digits = offset[1..].replace(':', "");
-    let (hours, minutes) = digits.split_at_checked(2)?;
-    let minutes = if minutes.is_empty() { 0 } else { minutes.parse::<u8>().ok()? };
-    Some(sign * 60 * (60 * i128::from(hours.parse::<u8>().ok()?) + i128::from(minutes)))
+    let pieces = Pieces::parse(text).ok()?;
+    let offset = pieces.to_numeric_offset().unwrap_or(Offset::UTC);
+    let instant = offset.to_timestamp(pieces.date().to_datetime(pieces.time()?)).ok()?;
+    Some(instant.as_nanosecond() * NANOSECOND)
 }
 
 #[test]
@@ -130,15 +101,13 @@ fn every_spelling_of_a_time_keeps_its_nanoseconds() {
         "2026-01-01T10:00:00.000000001Z",
         "2026-01-01t04:30:00.000000001-05:30",
         "2026-01-01 10:00:00,000000001",
-        "2026-01-01 11:00:00.000000001 +0100 CET m=+0.25",
         "#inst \"2026-01-01T10:00:00.000000001-00:00\"",
     ] {
         assert_eq!(scaled(text), Ok(1_767_261_600 * ONE + 1_000_000_000), "{text}");
     }
 
     assert_eq!(scaled("-0.5"), Ok(-ONE / 2));
-    assert!(scaled("09:59:59.9").unwrap() < scaled("10:00:00").unwrap());
-    for text in ["", "noon", "1e99", "01/02/2026 10:00:00", "2026-01-01T10:00:00 CET"] {
+    for text in ["", "noon", "1e99", "10:00:00", "01/02/2026 10:00:00", "2026-01-01T10:00:00 CET"] {
         assert!(scaled(text).is_err(), "{text}");
     }
 }

@@ -10,13 +10,11 @@ use std::sync::OnceLock;
 use super::datum::Datum;
 use crate::{hash::FixedMap, model::Model};
 
-pub use super::codecs::{kv::KvCodec, register::RegisterCodec, strings::StringsCodec};
-
 /// A translation between the contents of a history file and a model.
 ///
-/// `call` and `reply` parse operations. The optional methods let messages use the file's own names
+/// `call` and `reply` parse operations. The other methods let messages use the file's own names
 /// and values.
-pub trait Codec {
+pub(super) trait Codec {
     /// The model whose calls and replies this codec produces.
     type Model: Model;
 
@@ -61,22 +59,15 @@ pub trait Codec {
         &self,
         call: &<Self::Model as Model>::Call,
         reply: Option<&<Self::Model as Model>::Reply>,
-    ) -> String {
-        match reply {
-            Some(reply) => format!("{call:?} -> {reply:?}"),
-            None => format!("{call:?}{OUTCOME_UNKNOWN}"),
-        }
-    }
+    ) -> String;
 
     /// Returns a clause that describes the part of `state` that is relevant to `call`, such as "it
     /// held 3".
     fn finds(
         &self,
         state: &<Self::Model as Model>::State,
-        _call: &<Self::Model as Model>::Call,
-    ) -> String {
-        format!("the state was {state:?}")
-    }
+        call: &<Self::Model as Model>::Call,
+    ) -> String;
 
     /// Returns a sentence that explains why `reply` is wrong in `state`.
     fn contradiction(
@@ -91,16 +82,11 @@ pub trait Codec {
     /// Parses `value` as the initial state of an object.
     ///
     /// # Errors
-    /// Returns a message if the value has the wrong type or the model always starts empty, which is
-    /// the default.
-    fn begin(&mut self, _value: &Datum) -> Result<<Self::Model as Model>::State, String> {
-        Err("this model always starts empty; remove the initial value".to_owned())
-    }
+    /// Returns a message if the value has the wrong type.
+    fn begin(&mut self, value: &Datum) -> Result<<Self::Model as Model>::State, String>;
 
     /// Returns the value that [`Codec::begin`] would parse into `state`, if there is one.
-    fn begun(&self, _state: &<Self::Model as Model>::State) -> Option<Datum> {
-        None
-    }
+    fn begun(&self, state: &<Self::Model as Model>::State) -> Option<Datum>;
 
     /// Returns the value that `call` writes or enqueues, if any.
     fn puts(&self, _call: &<Self::Model as Model>::Call) -> Option<Datum> {
@@ -207,12 +193,12 @@ pub(super) fn describe_call(f: &str, arg: &Datum, known: bool) -> String {
 }
 
 /// Returns the error message for an unknown operation name `f`. `known` lists the valid names.
-pub fn unknown_name(f: &str, known: &str) -> String {
+pub(super) fn unknown_name(f: &str, known: &str) -> String {
     format!("unknown operation {}; this model supports: {known}", quoted(f))
 }
 
 /// Returns the error message for `what` having the value `found` instead of the `wanted` type.
-pub fn wrong_kind(what: &str, wanted: &str, found: &Datum) -> String {
+pub(super) fn wrong_kind(what: &str, wanted: &str, found: &Datum) -> String {
     format!("{what} must be {wanted}, found {}", start_of(found))
 }
 
@@ -221,7 +207,7 @@ pub fn wrong_kind(what: &str, wanted: &str, found: &Datum) -> String {
 /// A positive integer below 2^62 is its own token. Token 0 goes to the first value that is nil or
 /// any other `u64`, such as 0. All other values are numbered in order of appearance.
 #[derive(Debug, Default)]
-pub struct Tokens {
+pub(super) struct Tokens {
     others: FixedMap<Datum, u64>,
     zero: Option<Datum>,
     /// The mapping from numeric tokens back to the values that they represent, built on demand.
@@ -233,7 +219,7 @@ impl Tokens {
     const OTHERS: u64 = 1 << 62;
 
     /// Returns the token for `value`, assigning one if the value is new.
-    pub fn number(&mut self, value: &Datum) -> u64 {
+    pub(super) fn number(&mut self, value: &Datum) -> u64 {
         if let Some(small @ 1..Self::OTHERS) = value.unsigned() {
             return small;
         }
@@ -254,8 +240,7 @@ impl Tokens {
     }
 
     /// Returns the value for the token `number`.
-    #[must_use]
-    pub fn name(&self, number: u64) -> Datum {
+    pub(super) fn name(&self, number: u64) -> Datum {
         match number {
             0 => self.zero.clone().unwrap_or(Datum::Int(0)),
             1..Self::OTHERS => Datum::Int(number.into()),

@@ -5,22 +5,16 @@
 
 use core::fmt;
 
-use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
-
 use super::codec::start_of;
 
 /// 2^53, the limit below which a float represents every integer exactly.
 const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
 
-/// The start of a JSON string that replaces a number which `serde_json` rejects, such as `NaN`.
-pub(super) const NOT_FINITE: &str = "\0not finite:";
-/// The start of a JSON string that replaces a number which `serde_json` would round wrongly.
-pub(super) const EXACT_FLOAT: &str = "\0float:";
-
 /// A JSON or EDN value from a history file.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Datum {
     /// JSON `null`, EDN `nil`, or a missing field.
+    #[default]
     Nil,
     /// A boolean.
     Bool(bool),
@@ -90,15 +84,23 @@ impl Datum {
         }
     }
 
-    /// Converts a float to an opaque value. The value is invalid from a magnitude of 2^53, where the
-    /// float may be an integer that has lost precision.
-    pub(super) fn float(number: f64) -> Self {
-        let text = format!("{number:?}");
-        if number.abs() >= EXACT_MAX {
-            let reason = format!("{number} is not a 64-bit integer; write it as a string");
-            return Self::invalid(text, reason);
+    /// Converts `literal`, which parses as `number`, to an opaque value.
+    ///
+    /// The value is valid only if `literal` has the digits with which programs print that float.
+    /// Otherwise two literals, such as `0.1` and `0.10000000000000001`, could be two decimals or one
+    /// float. From a magnitude of 2^53, a float may also be an integer that has lost precision.
+    pub(super) fn float(number: f64, literal: &str) -> Self {
+        let shortest = format!("{number:?}");
+        if number.abs() < EXACT_MAX && significant_digits(literal) == significant_digits(&shortest)
+        {
+            return Self::atom(shortest);
         }
-        Self::atom(text)
+
+        let reason = format!(
+            "{} cannot be compared exactly as a 64-bit float; write it as a string",
+            start_of(&literal)
+        );
+        Self::invalid(literal, reason)
     }
 
     /// Creates a map. The map is invalid if a key occurs twice, because one value would be ignored.
@@ -129,14 +131,6 @@ impl Datum {
         }
     }
 
-    /// Converts a JSON value.
-    ///
-    /// # Errors
-    /// Fails on a floating-point number with a magnitude of 2^53 or more.
-    pub fn from_json(value: serde_json::Value) -> Result<Self, String> {
-        Self::deserialize(value).map_err(|error| error.to_string())
-    }
-
     /// Returns the text of a keyword or string.
     pub(super) fn word(&self) -> Option<&str> {
         match self {
@@ -146,101 +140,10 @@ impl Datum {
     }
 }
 
-/// Deserializes JSON directly into a [`Datum`], without an intermediate `Value`.
-impl<'de> Deserialize<'de> for Datum {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let value = deserializer.deserialize_any(AnyValue::default())?;
-        value.validate().map_err(D::Error::custom)?;
-        Ok(value)
-    }
-}
-
-/// The visitor that builds a [`Datum`], which may be invalid.
-#[derive(Default)]
-pub(super) struct AnyValue<'a> {
-    /// A flag to set if the value is a decimal number. With such a flag, the number may be of any
-    /// size, because it may be a timestamp whose digits the caller reads again.
-    pub(super) is_decimal: Option<&'a mut bool>,
-}
-
-impl<'de> DeserializeSeed<'de> for AnyValue<'_> {
-    type Value = Datum;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Datum, D::Error> {
-        deserializer.deserialize_any(self)
-    }
-}
-
-impl<'de> Visitor<'de> for AnyValue<'_> {
-    type Value = Datum;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a JSON value")
-    }
-
-    fn visit_unit<E: Error>(self) -> Result<Datum, E> {
-        Ok(Datum::Nil)
-    }
-
-    fn visit_bool<E: Error>(self, value: bool) -> Result<Datum, E> {
-        Ok(Datum::Bool(value))
-    }
-
-    fn visit_u64<E: Error>(self, number: u64) -> Result<Datum, E> {
-        Ok(Datum::Int(number.into()))
-    }
-
-    fn visit_i64<E: Error>(self, number: i64) -> Result<Datum, E> {
-        Ok(Datum::Int(number.into()))
-    }
-
-    fn visit_f64<E: Error>(self, number: f64) -> Result<Datum, E> {
-        if let Some(is_decimal) = self.is_decimal {
-            *is_decimal = true;
-            if number.abs() >= EXACT_MAX {
-                return Ok(Datum::atom(format!("{number:?}")));
-            }
-        }
-
-        // JSON has only one number type, so treat 3.0 as the integer 3.
-        if number.fract() == 0.0 && number.abs() < EXACT_MAX {
-            return Ok(Datum::Int(number as i128));
-        }
-        Ok(Datum::float(number))
-    }
-
-    fn visit_str<E: Error>(self, text: &str) -> Result<Datum, E> {
-        if let Some(Ok(number)) = text.strip_prefix(EXACT_FLOAT).map(str::parse) {
-            return self.visit_f64(number);
-        }
-
-        let Some(number) = text.strip_prefix(NOT_FINITE) else {
-            return Ok(Datum::Text(text.to_owned()));
-        };
-        let reason = format!("{} is not a finite number; write it as a string", start_of(&number));
-        Ok(Datum::invalid(number, reason))
-    }
-
-    fn visit_string<E: Error>(self, text: String) -> Result<Datum, E> {
-        Ok(Datum::Text(text))
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Datum, A::Error> {
-        let mut list = Vec::new();
-        while let Some(item) = items.next_element_seed(AnyValue::default())? {
-            list.push(item);
-        }
-        Ok(Datum::List(list))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Datum, A::Error> {
-        let mut map = Vec::new();
-        while let Some(key) = entries.next_key()? {
-            let value = entries.next_value_seed(AnyValue::default())?;
-            map.push((Datum::Text(key), value));
-        }
-        Ok(Datum::map(map))
-    }
+/// Returns the digits of `literal` without its exponent and without leading and trailing zeros.
+fn significant_digits(literal: &str) -> String {
+    let mantissa = literal.split(['e', 'E']).next().unwrap_or_default();
+    mantissa.trim_matches(['+', '-', '.', '0']).replace('.', "")
 }
 
 impl fmt::Display for Datum {

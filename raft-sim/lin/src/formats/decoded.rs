@@ -9,7 +9,6 @@ use super::{
     codec::Codec,
     datum::Datum,
     events::{Event, History, Kind},
-    guess::Guess,
 };
 use crate::{
     erased::{BoundModel, Erased, Op, State},
@@ -96,10 +95,6 @@ pub(super) trait DecodedHistory {
     fn saw(&self, at: usize) -> Option<Datum>;
     fn takes(&self, at: usize) -> Option<Datum>;
 
-    /// Returns possible initial states, other than the default, for the operations at the indexes
-    /// `positions`, which belong to one key.
-    fn initial_guesses(&self, positions: &[usize]) -> Vec<State>;
-
     /// Formats the call and reply in the model's own representation, for comparing two parses of a
     /// history.
     fn plain(&self, at: usize) -> String;
@@ -121,7 +116,7 @@ impl<C: Codec<Model: Model<State: 'static>>> TypedHistory<C> {
     }
 }
 
-impl<C: Codec<Model: Guess<State: 'static>>> DecodedHistory for TypedHistory<C> {
+impl<C: Codec<Model: Model<State: 'static>>> DecodedHistory for TypedHistory<C> {
     fn model(&self) -> Erased<'_> {
         self.bound.model()
     }
@@ -168,20 +163,6 @@ impl<C: Codec<Model: Guess<State: 'static>>> DecodedHistory for TypedHistory<C> 
     fn takes(&self, at: usize) -> Option<Datum> {
         let operation = self.at(at);
         self.codec.takes(&operation.call, operation.reply.as_ref()?)
-    }
-
-    fn initial_guesses(&self, positions: &[usize]) -> Vec<State> {
-        let mut part = Vec::from_iter(positions.iter().map(|&at| self.at(at)));
-        part.sort_by_key(|operation| operation.returned.unwrap_or(u64::MAX));
-
-        let default = self.model().initial();
-        let mut guesses = Vec::new();
-        for guess in C::Model::guesses(&part).into_iter().map(State::of) {
-            if guess != default && !guesses.contains(&guess) {
-                guesses.push(guess);
-            }
-        }
-        guesses
     }
 
     fn plain(&self, at: usize) -> String {

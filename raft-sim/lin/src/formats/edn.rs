@@ -1,21 +1,18 @@
-//! A parser for the subset of EDN that histories use.
+//! A parser for the subset of EDN that histories use, and for JSON.
 //!
-//! Jepsen writes one map per event, such as `{:process 0, :type :invoke, :f :write, :value 3}`,
-//! with optional entries such as `:time`, `:index` and `:error`. The maps follow each other
-//! directly or are enclosed in one vector or list. Other values that Clojure prints, such as dates,
-//! objects and floats, are kept as opaque text that can only be compared.
+//! A file has one map per event, such as `{:process 0, :type :invoke, :f :write, :value 3}`. The
+//! maps follow each other in any layout, or are enclosed in one vector or list. Other values that
+//! Clojure prints, such as dates, objects and floats, are kept as opaque text that can only be
+//! compared.
+//!
+//! JSON differs from EDN only in its keys and scalars. `serde_json` cannot take its place, because
+//! it rounds the digits of a timestamp, and its features that keep them would also change how the
+//! application parses JSON.
 
 use core::str::Chars;
+use std::borrow::Cow;
 
-use super::{
-    codec::quoted,
-    datum::Datum,
-    events::Event,
-    fields::{FieldName, Fields},
-    jepsen::{JepsenReader, events_of},
-    json::newlines,
-    limits::TOO_MANY_ELEMENTS,
-};
+use super::{codec::quoted, datum::Datum, fields::Fields, limits::TOO_MANY_ELEMENTS};
 use crate::history::HistoryError;
 
 /// The tag that marks a `[key value]` pair. Clojure's reader constructs a `MapEntry` from it, which
@@ -25,101 +22,114 @@ pub const PAIR_TAG: &str = "#clojure.lang.MapEntry";
 /// The maximum nesting depth. Deeper values are rejected.
 const DEPTH_MAX: usize = 64;
 
-/// Parses `text` as exactly one EDN value.
-///
-/// # Errors
-/// Returns a message if the text is not valid EDN or has trailing content.
-pub fn read_one(text: &str) -> Result<Datum, String> {
-    let mut reader = Reader { text, at: 0, elements_left: usize::MAX };
+/// The notation of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Syntax {
+    Edn,
+    Json,
+}
+
+/// Parses `text` as exactly one value.
+pub(super) fn read_one(text: &str, syntax: Syntax) -> Result<Datum, String> {
+    let mut reader = Reader { text, syntax, at: 0, elements_left: usize::MAX };
     let value = reader.value(0)?;
     value.validate()?;
-    match reader.peek()? {
+    match reader.peek(0)? {
         None => Ok(value),
         Some(_) => Err(format!("unexpected {:?} after the value; remove it", reader.rest_start())),
     }
 }
 
-/// Parses one value of at most `elements_left` elements at the start of `text`, and returns it with
-/// the remaining text.
+/// Parses one EDN value of at most `elements_left` elements at the start of `text`, and returns it
+/// with the remaining text.
 pub(super) fn read_first(text: &str, elements_left: usize) -> Result<(Datum, &str), String> {
-    let mut reader = Reader { text, at: 0, elements_left };
+    let mut reader = Reader { text, syntax: Syntax::Edn, at: 0, elements_left };
     let value = reader.value(0)?;
     value.validate()?;
-    Ok((value, &text[reader.at..]))
+    Ok((value, reader.rest()))
 }
 
-/// Parses the events in `text`, a sequence of EDN maps that may be enclosed in a vector. Parsing
-/// stops at the first error, which is then the last element.
-pub fn events(text: &str) -> Vec<Result<Event, HistoryError>> {
-    events_of(|jepsen| read(text, jepsen))
+/// The maps of a file, each with the line on which it starts. The caller must stop at an error.
+pub(super) struct Maps<'a> {
+    reader: Reader<'a>,
+    elements_max: usize,
+    /// The line number at the byte offset `counted_to`.
+    line: usize,
+    counted_to: usize,
+    closing_bracket: Option<char>,
 }
 
-/// Parses the first map in `text`, if it has at most `elements_left` elements.
-pub(super) fn first_map(text: &str, elements_left: usize) -> Option<Fields> {
-    let mut reader = Reader { text, at: 0, elements_left };
-    if matches!(reader.peek(), Ok(Some('[' | '('))) {
-        reader.at += 1;
-        reader.peek().ok()?;
+impl<'a> Maps<'a> {
+    /// Creates an iterator that rejects a map with more than `elements_max` elements.
+    pub(super) const fn new(text: &'a str, syntax: Syntax, elements_max: usize) -> Self {
+        let reader = Reader { text, syntax, at: 0, elements_left: 0 };
+        Self { reader, elements_max, line: 1, counted_to: 0, closing_bracket: None }
     }
-    reader.event().ok()
+
+    fn next_map(&mut self) -> Result<Option<Fields<'a>>, String> {
+        loop {
+            self.reader.elements_left = self.elements_max;
+            let next = self.reader.peek(0);
+            let skipped = &self.reader.text.as_bytes()[self.counted_to..self.reader.at];
+            self.line += memchr::memchr_iter(b'\n', skipped).count();
+            self.counted_to = self.reader.at;
+
+            self.closing_bracket = match (next?, self.closing_bracket) {
+                (None, None) => return Ok(None),
+                (None, Some(end)) => return Err(not_closed("the list of events", end)),
+                (Some('['), None) => Some(']'),
+                (Some('('), None) => Some(')'),
+                (Some(next), Some(end)) if next == end => None,
+                (Some(_), _) => return self.reader.event().map(Some),
+            };
+            self.reader.at += 1;
+        }
+    }
 }
 
-pub(super) fn read(text: &str, jepsen: &mut JepsenReader<'_>) -> Result<(), HistoryError> {
-    let mut reader = Reader { text, at: 0, elements_left: 0 };
-    let mut counted_to = 0;
-    let mut line = 1;
-    let mut closing_bracket = None;
+impl<'a> Iterator for Maps<'a> {
+    type Item = Result<(usize, Fields<'a>), HistoryError>;
 
-    loop {
-        reader.elements_left = jepsen.meter.elements_max;
-        let next = reader.peek();
-        line += newlines(&text[counted_to..reader.at]);
-        counted_to = reader.at;
-
-        let map = match next {
-            Ok(None) if closing_bracket.is_none() => return Ok(()),
-            Ok(None) => {
-                Err("the vector of events is not closed; add `]`, or check whether the file is \
-                 truncated"
-                    .into())
-            }
-            Ok(next) if next == closing_bracket => {
-                closing_bracket = None;
-                reader.at += 1;
-                continue;
-            }
-            Ok(Some(open @ ('[' | '('))) if closing_bracket.is_none() => {
-                closing_bracket = Some(if open == '[' { ']' } else { ')' });
-                reader.at += 1;
-                continue;
-            }
-            Ok(Some(_)) => reader.event(),
-            Err(reason) => Err(reason),
-        };
-        jepsen.add(line, map.map_err(|reason| HistoryError::Line { line, reason })?)?;
+    fn next(&mut self) -> Option<Self::Item> {
+        let map = self.next_map().transpose()?;
+        let line = self.line;
+        Some(map.map(|map| (line, map)).map_err(|reason| HistoryError::Line { line, reason }))
     }
+}
+
+fn not_closed(subject: &str, end: char) -> String {
+    format!("{subject} is not closed; add `{end}`, or check whether the file is truncated")
 }
 
 struct Reader<'a> {
     text: &'a str,
+    syntax: Syntax,
     at: usize,
     /// The number of values that may still be parsed for the current event.
     elements_left: usize,
 }
 
 impl<'a> Reader<'a> {
-    /// Returns the next significant character, skipping whitespace, commas, comments, discarded
-    /// values and metadata.
-    fn peek(&mut self) -> Result<Option<char>, String> {
-        self.peek_within(0)
+    fn rest(&self) -> &'a str {
+        &self.text[self.at..]
     }
 
-    fn peek_within(&mut self, depth: usize) -> Result<Option<char>, String> {
+    fn rest_start(&self) -> String {
+        self.rest().chars().take(20).collect()
+    }
+
+    /// Returns the next significant character. Skips whitespace and commas, and in EDN also
+    /// comments, discarded values and metadata.
+    fn peek(&mut self, depth: usize) -> Result<Option<char>, String> {
         loop {
-            let rest = &self.text[self.at..];
+            let rest = self.rest();
             let Some(next) = rest.chars().next() else { return Ok(None) };
+
+            // A byte-order mark in the middle comes from concatenated files.
             if next.is_whitespace() || next == ',' || next == '\u{feff}' {
                 self.at += next.len_utf8();
+            } else if self.syntax == Syntax::Json {
+                return Ok(Some(next));
             } else if next == ';' || rest.starts_with("#!") {
                 self.at += rest.find('\n').unwrap_or(rest.len());
             } else if rest.starts_with("#_") {
@@ -134,67 +144,68 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn rest_start(&self) -> String {
-        self.text[self.at..].chars().take(20).collect()
-    }
-
     /// Parses the map of one event, which may be tagged as a record.
-    fn event(&mut self) -> Result<Fields, String> {
-        if self.text[self.at..].starts_with('#') && !self.text[self.at..].starts_with("#{") {
-            self.at += 1;
-            self.word();
+    fn event(&mut self) -> Result<Fields<'a>, String> {
+        if self.syntax == Syntax::Edn && self.rest().starts_with('#') {
+            let tag = self.word();
+            if tag == "#" {
+                return Err("expected a map, found a set".into());
+            }
         }
-        if self.peek()? != Some('{') {
-            let start = self.rest_start();
-            return Err(format!("expected a map, found {start:?}"));
+        if self.peek(0)? != Some('{') {
+            return Err(format!("expected a map, found {:?}", self.rest_start()));
         }
         self.at += 1;
 
         let mut fields = Fields::default();
-        loop {
-            match self.peek()? {
-                None => return Err("the map is not closed; add '}'".into()),
-                Some('}') => {
-                    self.at += 1;
-                    return Ok(fields);
-                }
-                Some(':') => {
-                    self.at += 1;
-                    let name = FieldName::new(self.word());
-                    self.entry(name, &mut fields)?;
-                }
-                Some(_) => {
-                    let name = self.value(1)?;
-                    let name = name.word().map_or_else(|| name.to_string(), str::to_owned);
-                    self.entry(FieldName::new(&name), &mut fields)?;
-                }
+        while !self.skip_end('}', 0)? {
+            let name = self.field_name()?;
+            self.peek(0)?;
+            if name == "value" && self.rest().starts_with(PAIR_TAG) {
+                fields.mark_pair();
             }
+            fields.insert(name, self.value(1)?)?;
         }
+        Ok(fields)
     }
 
-    /// Parses the value of the field `name` and adds it to `fields`.
-    fn entry(&mut self, name: FieldName, fields: &mut Fields) -> Result<(), String> {
-        if self.peek()? == Some('}') {
-            return Err("the last key of a map has no value; add one".into());
+    /// Parses a key of an event, which usually needs no allocation.
+    fn field_name(&mut self) -> Result<Cow<'a, str>, String> {
+        if self.syntax == Syntax::Json {
+            return self.json_key();
+        }
+        if self.rest().starts_with(':') {
+            return Ok(Cow::Borrowed(&self.word()[1..]));
         }
 
-        let rest = &self.text[self.at..];
-        fields.has_pair |= name.text() == "value" && rest.starts_with(PAIR_TAG);
-        let value = match self.value(1) {
-            Ok(Datum::Int(whole)) => Datum::Int(whole),
-            // Keep the digits of a timestamp, which a float would round or could not hold.
-            value if name.may_be_time() && rest.starts_with(|c: char| c.is_ascii_digit()) => {
-                let digits = rest[..rest.len() - self.text[self.at..].len()].trim_end_matches('M');
-                fields.set_exact(name.text(), digits.to_owned());
-                match value {
-                    Ok(value) if value.validate().is_ok() => value,
-                    _ => Datum::atom(digits),
-                }
-            }
-            value => value?,
-        };
-        fields.set(name, value);
-        Ok(())
+        let name = self.value(1)?;
+        Ok(name.word().map_or_else(|| name.to_string(), str::to_owned).into())
+    }
+
+    /// Parses a key of a JSON object, and the colon after it.
+    fn json_key(&mut self) -> Result<Cow<'a, str>, String> {
+        if !self.rest().starts_with('"') {
+            return Err(format!(
+                "expected a key in double quotes, found {:?}; write the file with a JSON encoder, \
+                 such as Python's json.dumps",
+                self.rest_start()
+            ));
+        }
+
+        let key = unescape(self.string_literal()?, Syntax::Json)?;
+        if self.peek(0)? != Some(':') {
+            return Err(format!("expected `:` after a key, found {:?}", self.rest_start()));
+        }
+        self.at += 1;
+        Ok(key)
+    }
+
+    /// Skips the bracket `end` if it is next, and returns whether it was.
+    fn skip_end(&mut self, end: char, depth: usize) -> Result<bool, String> {
+        let subject = if end == '}' { "the map" } else { "the list" };
+        let is_end = self.peek(depth)?.ok_or_else(|| not_closed(subject, end))? == end;
+        self.at += usize::from(is_end);
+        Ok(is_end)
     }
 
     fn value(&mut self, depth: usize) -> Result<Datum, String> {
@@ -205,17 +216,24 @@ impl<'a> Reader<'a> {
         }
         self.elements_left = self.elements_left.checked_sub(1).ok_or(TOO_MANY_ELEMENTS)?;
 
-        match self.peek_within(depth)?.ok_or("the value is missing; write nil if there is none")? {
+        match self.peek(depth)?.ok_or("the value is missing; write nil or null if there is none")? {
             '[' => Ok(Datum::List(self.items(']', depth)?)),
-            '(' => Ok(Datum::List(self.items(')', depth)?)),
             '{' => self.map(depth),
-            '"' => self.string(),
+            '"' => {
+                let literal = self.string_literal()?;
+                Ok(match unescape(literal, self.syntax) {
+                    Ok(text) => Datum::Text(text.into_owned()),
+                    Err(reason) => Datum::invalid(literal, reason),
+                })
+            }
+            _ if self.syntax == Syntax::Json => self.json_scalar(),
+            '(' => Ok(Datum::List(self.items(')', depth)?)),
             '#' => self.tagged(depth),
             '\\' => {
                 let start = self.at;
                 self.at += 1;
                 // Consume one character unconditionally, because it may be a delimiter, as in `\(`.
-                self.at += self.text[self.at..].chars().next().map_or(0, char::len_utf8);
+                self.at += self.rest().chars().next().map_or(0, char::len_utf8);
                 self.word();
                 Ok(Datum::atom(&self.text[start..self.at]))
             }
@@ -225,9 +243,8 @@ impl<'a> Reader<'a> {
 
     /// Parses nil, a boolean, a keyword, a number or a symbol.
     fn scalar(&mut self) -> Result<Datum, String> {
-        let start = self.rest_start();
         match self.word() {
-            "" => Err(format!("expected an EDN value, found {start:?}")),
+            "" => Err(format!("expected an EDN value, found {:?}", self.rest_start())),
             "nil" => Ok(Datum::Nil),
             "true" => Ok(Datum::Bool(true)),
             "false" => Ok(Datum::Bool(false)),
@@ -239,16 +256,39 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn map(&mut self, depth: usize) -> Result<Datum, String> {
-        let items = self.items('}', depth)?;
-        if items.len() % 2 == 1 {
-            return Err("the last key of a map has no value; add one".into());
+    /// Parses null, a boolean or a number, which may be the `NaN` that Python writes.
+    fn json_scalar(&mut self) -> Result<Datum, String> {
+        let word = self.word();
+        match word {
+            "null" => return Ok(Datum::Nil),
+            "true" => return Ok(Datum::Bool(true)),
+            "false" => return Ok(Datum::Bool(false)),
+            _ => {}
+        }
+        if let Ok(whole) = word.parse() {
+            return Ok(Datum::Int(whole));
         }
 
-        let mut entries: Vec<(Datum, Datum)> = Vec::with_capacity(items.len() / 2);
-        let mut items = items.into_iter();
-        while let (Some(key), Some(value)) = (items.next(), items.next()) {
-            entries.push((key, value));
+        let Ok(number) = word.parse::<f64>() else {
+            self.at -= word.len();
+            return Err(format!("expected a JSON value, found {:?}", self.rest_start()));
+        };
+        let float = Datum::float(number, word);
+
+        // JSON has only one number type, so 3.0 is the integer 3.
+        let is_whole = number.fract() == 0.0 && float.validate().is_ok();
+        Ok(if is_whole { Datum::Int(number as i128) } else { float })
+    }
+
+    fn map(&mut self, depth: usize) -> Result<Datum, String> {
+        self.at += 1;
+        let mut entries = Vec::new();
+        while !self.skip_end('}', depth)? {
+            let key = match self.syntax {
+                Syntax::Edn => self.value(depth + 1)?,
+                Syntax::Json => Datum::Text(self.json_key()?.into_owned()),
+            };
+            entries.push((key, self.value(depth + 1)?));
         }
         Ok(Datum::map(entries))
     }
@@ -259,7 +299,7 @@ impl<'a> Reader<'a> {
     fn tagged(&mut self, depth: usize) -> Result<Datum, String> {
         let start = self.at;
         self.at += 1;
-        let rest = &self.text[self.at..];
+        let rest = self.rest();
 
         if rest.starts_with('{') {
             let mut items = self.items('}', depth)?;
@@ -272,7 +312,7 @@ impl<'a> Reader<'a> {
             return Ok(Datum::atom(&self.text[start..self.at]));
         }
         if rest.starts_with('"') {
-            self.string()?;
+            self.string_literal()?;
             return Ok(Datum::atom(&self.text[start..self.at]));
         }
         if rest.starts_with('#') {
@@ -296,51 +336,55 @@ impl<'a> Reader<'a> {
     fn items(&mut self, end: char, depth: usize) -> Result<Vec<Datum>, String> {
         self.at += 1;
         let mut items = Vec::new();
-        loop {
-            match self.peek_within(depth)? {
-                None => return Err(format!("the collection is not closed; add {end:?}")),
-                Some(next) if next == end => {
-                    self.at += 1;
-                    return Ok(items);
-                }
-                Some(_) => items.push(self.value(depth + 1)?),
-            }
+        while !self.skip_end(end, depth)? {
+            items.push(self.value(depth + 1)?);
         }
+        Ok(items)
     }
 
-    fn string(&mut self) -> Result<Datum, String> {
-        self.at += 1;
-        let mut string = String::new();
-        let mut error = None;
-        let mut characters = self.text[self.at..].chars();
-
-        while let Some(next) = characters.next() {
-            match next {
-                '"' => {
-                    self.at = self.text.len() - characters.as_str().len();
-                    return Ok(match error {
-                        None => Datum::Text(string),
-                        Some(reason) => Datum::invalid(string, reason),
-                    });
-                }
-                '\\' => match escape(&mut characters) {
-                    Ok(escaped) => string.push(escaped),
-                    Err(reason) => error = error.or(Some(reason)),
-                },
-                _ => string.push(next),
+    /// Returns the string at the current position as it is written, with its quotes.
+    fn string_literal(&mut self) -> Result<&'a str, String> {
+        let rest = self.rest();
+        let mut bytes = rest.bytes().enumerate().skip(1);
+        while let Some((at, byte)) = bytes.next() {
+            if byte == b'"' {
+                self.at += at + 1;
+                return Ok(&rest[..=at]);
+            }
+            if byte == b'\\' {
+                bytes.next();
             }
         }
-        Err("a string is not closed; add the closing quote".into())
+        Err(not_closed("a string", '"'))
     }
 
     fn word(&mut self) -> &'a str {
-        let rest = &self.text[self.at..];
+        let rest = self.rest();
         let end = rest
             .find(|c: char| c.is_whitespace() || "()[]{}\",;".contains(c))
             .unwrap_or(rest.len());
         self.at += end;
         &rest[..end]
     }
+}
+
+/// Returns the text of the string `literal`, which includes its quotes.
+fn unescape(literal: &str, syntax: Syntax) -> Result<Cow<'_, str>, String> {
+    let inside = &literal[1..literal.len() - 1];
+    if !inside.contains('\\') {
+        return Ok(Cow::Borrowed(inside));
+    }
+    if syntax == Syntax::Json {
+        return raft_json::from_str(literal)
+            .map_err(|_| format!("the string {} has an invalid escape", quoted(inside)));
+    }
+
+    let mut text = String::new();
+    let mut characters = inside.chars();
+    while let Some(next) = characters.next() {
+        text.push(if next == '\\' { escape(&mut characters)? } else { next });
+    }
+    Ok(Cow::Owned(text))
 }
 
 /// Parses the part of an escape sequence that follows the backslash.
@@ -386,8 +430,9 @@ fn number_or_symbol(word: &str) -> Datum {
         return Datum::Int(number);
     }
 
-    match word.strip_suffix('M').unwrap_or(word).parse::<f64>() {
-        Ok(number) => Datum::float(number),
+    let digits = word.strip_suffix('M').unwrap_or(word);
+    match digits.parse() {
+        Ok(number) => Datum::float(number, digits),
         Err(_) if unsigned.contains('/') => Datum::atom(word),
         Err(_) => Datum::invalid(
             word,

@@ -18,9 +18,8 @@ use crate::{
 };
 
 /// The type of an event, as in Jepsen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Kind {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
     /// The client invokes an operation.
     Invoke,
     /// The operation succeeded, and the client received its result.
@@ -33,29 +32,29 @@ pub enum Kind {
 
 /// One invocation or completion in a history file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Event {
+pub(super) struct Event {
     /// The line number of the event, starting at 1.
-    pub line: usize,
+    pub(super) line: usize,
     /// The timestamp on the recorder's clock, or its rank among the file's timestamps. `None` if no
     /// timestamp was read.
-    pub time: Option<u64>,
+    pub(super) time: Option<u64>,
     /// The id of the client.
-    pub client: u64,
+    pub(super) client: u64,
     /// Whether this is an invocation or one of the three kinds of completion.
-    pub kind: Kind,
+    pub(super) kind: Kind,
     /// The name of the operation, such as `read`.
-    pub f: String,
+    pub(super) f: String,
     /// The key, or nil if the event names none.
-    pub key: Datum,
+    pub(super) key: Datum,
     /// The argument of the operation.
-    pub arg: Datum,
+    pub(super) arg: Datum,
     /// The result of the operation. For [`Kind::Fail`], any value other than nil denotes an error,
     /// which reveals nothing about the state.
-    pub ret: Datum,
+    pub(super) ret: Datum,
     /// The id of the operation, if the format has ids.
-    pub op: Option<u64>,
+    pub(super) op: Option<u64>,
     /// The log index that the system reported for the operation, used as a hint for the order.
-    pub index: Option<u64>,
+    pub(super) index: Option<u64>,
 }
 
 /// The operations of a history, in order of invocation.
@@ -101,7 +100,7 @@ pub(super) struct Failure {
 /// # Errors
 /// Returns the first line that is invalid, cannot be paired or goes back in time, or
 /// [`HistoryError::Empty`] if no operation remains.
-pub fn pair<C: Codec>(
+pub(super) fn pair<C: Codec>(
     codec: &mut C,
     events: impl IntoIterator<Item = Result<Event, HistoryError>>,
 ) -> Result<History<C::Model>, HistoryError> {

@@ -1,198 +1,151 @@
-//! Parses the fields of an event map.
+//! The fields of a map, and the names of operations, event types and clients.
 //!
-//! The same maps occur in EDN and JSON. Names are matched case-insensitively, because programs that
-//! serialize their own structs often capitalize them.
+//! The same maps occur in EDN and JSON. Names are matched without regard to case and separators,
+//! because programs that serialize their own structs write `ClientId` or `client_id`.
 
-use core::fmt;
-use std::collections::BTreeMap;
-
-use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
+use std::{borrow::Cow, collections::BTreeMap};
 
 use super::{
     codec::{quoted, start_of},
-    datum::{AnyValue, Datum},
+    datum::Datum,
     events::{Event, Kind},
 };
 
-/// The recognized field names: first those of the simulator's format, then Jepsen's. Both use
-/// `type`, `f` and `key`.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Name {
-    I,
-    T,
-    Client,
-    Op,
-    Arg,
-    Ret,
-    Idx,
-    Type,
-    F,
-    Key,
-    Process,
-    Value,
-    Time,
-    Index,
-}
+/// The maximum number of fields in an event. The search for a repeated name takes quadratic time.
+const FIELDS_MAX: usize = 1_000;
 
-const NAMES: [&str; 14] = [
-    "i", "t", "client", "op", "arg", "ret", "idx", "type", "f", "key", "process", "value", "time",
-    "index",
-];
-
-/// The fields of one event map.
+/// The fields of a map that have not been used yet.
 #[derive(Debug, Default)]
-pub(super) struct Fields {
-    known: [Option<Datum>; NAMES.len()],
-    /// The event type, if it was already recognized during parsing.
-    kind: Option<Kind>,
-    /// The unrecognized fields.
-    pub(super) other: Vec<(String, Datum)>,
-    /// Whether a JSON field that may be a timestamp holds a decimal number.
-    pub(super) has_decimals: bool,
-    /// The digits of such fields as written, by their names in lowercase.
-    decimals: BTreeMap<String, String>,
-    /// Whether the value is marked as a `[key value]` pair.
-    pub(super) has_pair: bool,
-    /// The name of a field that occurs twice.
-    duplicate: Option<&'static str>,
+pub(super) struct Fields<'a> {
+    entries: Vec<(Cow<'a, str>, Datum)>,
+    /// Whether the field `value` is marked as a `[key value]` pair.
+    has_pair: bool,
 }
 
-impl Fields {
-    pub(super) fn set(&mut self, name: FieldName, value: Datum) {
-        match name {
-            FieldName::Known(at) if self.known[at].is_none() => self.known[at] = Some(value),
-            FieldName::Known(at) => self.duplicate = Some(NAMES[at]),
-            FieldName::Other(name) => self.other.push((name, value)),
+impl<'a> Fields<'a> {
+    /// Returns the fields of `value`, or none if it is not a map.
+    pub(super) fn of(value: Datum) -> Self {
+        let Datum::Map(entries) = value else { return Self::default() };
+        let name = |key: &Datum| key.word().map_or_else(|| key.to_string(), str::to_owned);
+        let entries = entries.into_iter().map(|(key, value)| (name(&key).into(), value));
+        Self { entries: entries.collect(), has_pair: false }
+    }
+
+    /// Adds a field. Fails if its name is already present, because one value would be ignored.
+    pub(super) fn insert(&mut self, name: Cow<'a, str>, value: Datum) -> Result<(), String> {
+        if self.entries.len() == FIELDS_MAX {
+            return Err(format!("the event has more than {FIELDS_MAX} fields; remove some"));
         }
-    }
-
-    pub(super) fn get(&self, name: Name) -> Option<&Datum> {
-        self.known[name as usize].as_ref()
-    }
-
-    /// Returns the decimal number in the field `name` with all of its digits, if there is one.
-    pub(super) fn exact(&self, name: &str) -> Option<Datum> {
-        self.decimals.get(&name.to_ascii_lowercase()).map(Datum::atom)
-    }
-
-    /// Records that the field `name` holds a decimal number that is written as `digits`.
-    pub(super) fn set_exact(&mut self, name: &str, digits: String) {
-        self.decimals.entry(name.trim().to_ascii_lowercase()).or_insert(digits);
-    }
-
-    /// Removes the unrecognized field `name` if it holds `value`, and returns whether it did.
-    pub(super) fn take_other(&mut self, name: &str, value: &Datum) -> bool {
-        let found =
-            self.other.iter().position(|(other, content)| other == name && content == value);
-        let Some(at) = found else { return false };
-        self.other.remove(at);
-        true
-    }
-
-    /// Removes and returns all fields that have not been taken, except those that hold nil.
-    pub(super) fn take_rest(&mut self) -> Vec<(String, Datum)> {
-        let mut rest = core::mem::take(&mut self.other);
-        let kind = self.kind.take().map(|kind| Datum::Text(format!("{kind:?}")));
-        self.known[TYPE] = self.known[TYPE].take().or(kind);
-        for (name, value) in NAMES.iter().zip(&mut self.known) {
-            if let Some(value) = value.take() {
-                rest.push(((*name).to_owned(), value));
-            }
+        if self.entries.iter().any(|(other, _)| other.eq_ignore_ascii_case(&name)) {
+            return Err(format!("the event contains {} twice; remove one of them", field(&name)));
         }
 
-        rest.retain(|(_, value)| *value != Datum::Nil);
-        rest
+        self.entries.push((name, value));
+        Ok(())
     }
 
-    pub(super) fn is_invocation(&self) -> bool {
-        let named = || kind_named(self.get(Name::Type)?.word()?).ok();
-        self.kind.or_else(named) == Some(Kind::Invoke)
+    pub(super) const fn mark_pair(&mut self) {
+        self.has_pair = true;
     }
 
-    /// Appends advice to `problem`, which reports that the field `name` is missing. The advice is
-    /// to correct a misspelling if there is one, and otherwise `advice`.
-    pub(super) fn missing_field_error(&self, problem: &str, name: &str, advice: &str) -> String {
-        let is_misspelling = |other: &&str| match name {
-            "f" => ["op", "fn", "func", "function", "operation"].contains(&&plain_name(other)[..]),
-            _ => misspelling_of(&plain_name(other)) == Some(name),
-        };
-        let names = self.other.iter().map(|(other, _)| other.as_str());
-        match names.chain(self.has(Name::Op).then_some("op")).find(is_misspelling) {
-            Some(other) => format!("{problem}; rename the field `{other}` to `{name}`"),
-            None => format!("{problem}; {advice}"),
-        }
+    pub(super) const fn has_pair(&self) -> bool {
+        self.has_pair
     }
 
-    pub(super) fn has(&self, name: Name) -> bool {
-        self.known[name as usize].is_some()
+    /// Returns the position of the first of `names` that occurs.
+    fn position(&self, names: &[&str]) -> Option<usize> {
+        let position = |name| self.entries.iter().position(|(other, _)| is_same_name(other, name));
+        names.iter().copied().find_map(position)
     }
 
-    /// Removes and returns the value of field `name`, or nil if it is absent.
-    pub(super) fn take(&mut self, name: Name) -> Datum {
-        self.known[name as usize].take().unwrap_or(Datum::Nil)
+    /// Returns the value of the first of `names` that occurs.
+    pub(super) fn get(&self, names: &[&str]) -> Option<&Datum> {
+        self.position(names).map(|at| &self.entries[at].1)
+    }
+
+    pub(super) fn has(&self, names: &[&str]) -> bool {
+        self.position(names).is_some()
+    }
+
+    /// Removes and returns the value of the first of `names` that occurs.
+    pub(super) fn take(&mut self, names: &[&str]) -> Option<Datum> {
+        self.position(names).map(|at| self.entries.remove(at).1)
+    }
+
+    /// Removes and returns the value of the field `name`, or nil if it is absent.
+    pub(super) fn take_or_nil(&mut self, name: &str) -> Datum {
+        self.take(&[name]).unwrap_or_default()
+    }
+
+    /// Removes the fields that are called one of `names`, and returns them.
+    pub(super) fn split_off(&mut self, names: &[impl AsRef<str>]) -> Self {
+        let entries = self.entries.extract_if(.., |(name, _)| is_among(name, names)).collect();
+        Self { entries, has_pair: false }
+    }
+
+    pub(super) fn append(&mut self, other: Self) {
+        self.entries.extend(other.entries);
+    }
+
+    /// Returns the event type that the field `name` holds, if it holds one.
+    pub(super) fn kind_in(&self, name: &str) -> Option<Kind> {
+        kind_named(self.get(&[name])?.word()?).ok()
     }
 
     /// Removes and returns the event type, or returns an error if it is missing or unknown.
     pub(super) fn take_kind(&mut self) -> Result<Kind, String> {
-        if let Some(kind) = self.kind.take() {
-            return Ok(kind);
-        }
-
-        let given = self.take(Name::Type);
-        let Some(word) = given.word() else {
-            return Err(match given {
-                Datum::Nil => self.missing_field_error(
-                    "the event has no :type",
-                    "type",
-                    "add one of invoke, ok, fail or info, or give one map per \
-                      operation with the times `Call` and `Return`",
-                ),
-                other => {
-                    format!("the type must be invoke, ok, fail or info, found {}", start_of(&other))
-                }
-            });
-        };
-        kind_named(word)
-    }
-
-    /// Removes and returns the normalized operation name, or `None` if it is absent.
-    pub(super) fn take_operation(&mut self) -> Result<Option<String>, String> {
-        match self.take(Name::F) {
-            Datum::Nil => Ok(None),
-            Datum::Keyword(word) | Datum::Text(word) => Ok(Some(operation_named(word))),
+        match self.take_or_nil("type") {
+            Datum::Keyword(word) | Datum::Text(word) => kind_named(&word),
+            Datum::Nil => Err("the event has no `type`; add one of invoke, ok, fail or info, or \
+                               give one map per operation with the times `Call` and `Return`"
+                .into()),
             other => Err(format!(
-                "the operation name :f must be a keyword or a string, found {}",
+                "the type must be invoke, ok, fail or info, found {}",
                 start_of(&other)
             )),
         }
     }
 
-    /// Fails if one of the fields `names` holds an invalid value.
-    pub(super) fn validate(&self, names: &[Name]) -> Result<(), String> {
-        names.iter().filter_map(|&name| self.get(name)).try_for_each(Datum::validate)
-    }
-
-    /// Fails if a recognized field occurs twice.
-    pub(super) fn check(&self) -> Result<(), String> {
-        match self.duplicate {
-            Some(name) => Err(format!("the event contains :{name} twice; remove one of them")),
-            None => Ok(()),
+    /// Removes and returns the normalized operation name, or `None` if it is absent.
+    pub(super) fn take_operation(&mut self) -> Result<Option<String>, String> {
+        match self.take_or_nil("f") {
+            Datum::Nil => Ok(None),
+            Datum::Keyword(word) | Datum::Text(word) => Ok(Some(operation_named(word))),
+            other => Err(format!(
+                "the operation name `f` must be a keyword or a string, found {}",
+                start_of(&other)
+            )),
         }
     }
 }
 
-/// Returns a field name in lowercase and without separators, such as `clientid` for `Client_ID`.
-pub(super) fn plain_name(name: &str) -> String {
-    name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+impl<'a> IntoIterator for Fields<'a> {
+    type Item = (Cow<'a, str>, Datum);
+    type IntoIter = std::vec::IntoIter<Self::Item>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.entries.into_iter()
+    }
 }
 
-/// Returns the field of Jepsen's format of which the plain name `name` is probably a misspelling.
-pub(super) fn misspelling_of(name: &str) -> Option<&'static str> {
-    ["value", "key", "process", "time", "type", "index"].into_iter().find(|known| {
-        let edits = 1 + known.len() / 7;
-        name.len().abs_diff(known.len()) <= edits
-            && (1..=edits).contains(&strsim::osa_distance(name, known))
-    })
+/// Returns the letters and digits of `name` in lowercase, such as `clientid` for `Client_ID`.
+pub(super) fn plain_name(name: &str) -> impl Iterator<Item = u8> {
+    let bytes = name.bytes().filter(|byte| byte.is_ascii_alphanumeric() || !byte.is_ascii());
+    bytes.map(|byte| byte.to_ascii_lowercase())
+}
+
+fn is_same_name(name: &str, other: &str) -> bool {
+    plain_name(name).eq(plain_name(other))
+}
+
+/// Returns whether `name` is one of `names`, without regard to case and separators.
+pub(super) fn is_among(name: &str, names: &[impl AsRef<str>]) -> bool {
+    names.iter().any(|other| is_same_name(name, other.as_ref()))
+}
+
+/// Formats the name of a field for a message.
+pub(super) fn field(name: &str) -> String {
+    format!("the field `{}`", start_of(&name.escape_debug()))
 }
 
 /// Normalizes an operation name by lowercasing it and mapping synonyms, such as `lock` to
@@ -218,124 +171,6 @@ pub(super) fn kind_named(word: &str) -> Result<Kind, String> {
     found
         .map(|(_, kind)| kind)
         .ok_or_else(|| format!("unknown type {}; use invoke, ok, fail or info", quoted(word)))
-}
-
-impl<'de> Deserialize<'de> for Fields {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Map;
-
-        impl<'de> Visitor<'de> for Map {
-            type Value = Fields;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a map that describes one event")
-            }
-
-            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Fields, A::Error> {
-                let mut fields = Fields::default();
-                while let Some(name) = map.next_key::<FieldName>()? {
-                    if matches!(name, FieldName::Known(TYPE)) && fields.kind.is_none() {
-                        // Parse the type without allocating, because every event has one.
-                        match map.next_value()? {
-                            Type::Known(kind) => fields.kind = Some(kind),
-                            Type::Other(word) => fields.set(name, Datum::Text(word)),
-                        }
-                        continue;
-                    }
-
-                    let is_decimal = name.may_be_time().then_some(&mut fields.has_decimals);
-                    match map.next_value_seed(AnyValue { is_decimal }) {
-                        Ok(value) => fields.set(name, value),
-                        Err(error) => {
-                            return Err(A::Error::custom(format!("{}: {error}", name.text())));
-                        }
-                    }
-                }
-                Ok(fields)
-            }
-        }
-
-        deserializer.deserialize_map(Map)
-    }
-}
-
-/// The index of `type` among the recognized field names.
-const TYPE: usize = Name::Type as usize;
-
-/// The value of a `type` field: a recognized event type or other text.
-enum Type {
-    Known(Kind),
-    Other(String),
-}
-
-impl<'de> Deserialize<'de> for Type {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Text;
-
-        impl Visitor<'_> for Text {
-            type Value = Type;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("the type: invoke, ok, fail or info")
-            }
-
-            fn visit_str<E: Error>(self, word: &str) -> Result<Type, E> {
-                Ok(kind_named(word).map_or_else(|_| Type::Other(word.to_owned()), Type::Known))
-            }
-        }
-
-        deserializer.deserialize_str(Text)
-    }
-}
-
-/// The name of a field, either recognized or not.
-#[derive(Debug)]
-pub(super) enum FieldName {
-    /// A recognized name, by its index in the list of names.
-    Known(usize),
-    Other(String),
-}
-
-impl FieldName {
-    pub(super) fn new(name: &str) -> Self {
-        let name = name.trim();
-        let known = NAMES.iter().position(|known| known.eq_ignore_ascii_case(name));
-        known.map_or_else(|| Self::Other(name.to_owned()), Self::Known)
-    }
-
-    pub(super) const fn may_be_time(&self) -> bool {
-        match *self {
-            Self::Known(at) => at == Name::Time as usize || at == Name::T as usize,
-            Self::Other(_) => true,
-        }
-    }
-
-    pub(super) fn text(&self) -> &str {
-        match self {
-            Self::Known(at) => NAMES[*at],
-            Self::Other(name) => name,
-        }
-    }
-}
-
-impl<'de> Deserialize<'de> for FieldName {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Text;
-
-        impl Visitor<'_> for Text {
-            type Value = FieldName;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a name")
-            }
-
-            fn visit_str<E: Error>(self, name: &str) -> Result<FieldName, E> {
-                Ok(FieldName::new(name))
-            }
-        }
-
-        deserializer.deserialize_str(Text)
-    }
 }
 
 /// A mapping from the client names in a file to numeric ids. Small numbers map to themselves.

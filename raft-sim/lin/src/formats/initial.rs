@@ -2,7 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::{ModelName, datum::Datum, decoded::DecodedHistory, edn};
+use super::{
+    ModelName,
+    datum::Datum,
+    decoded::DecodedHistory,
+    edn::{Syntax, read_one},
+};
 use crate::{
     erased::{Erased, Op, State},
     history::HistoryError,
@@ -35,8 +40,9 @@ impl Initial {
             let text = text.as_ref();
             // An `=` inside quotes or brackets is part of the key or of the value.
             let mut splits = text.match_indices('=').map(|(at, _)| (&text[..at], &text[at + 1..]));
-            let (key, value) = splits
-                .find(|(key, _)| !key.contains(['"', '{', '[']) || edn::read_one(key).is_ok())?;
+            let (key, value) = splits.find(|(key, _)| {
+                !key.contains(['"', '{', '[']) || read_one(key, Syntax::Edn).is_ok()
+            })?;
             Some((literal(key), literal(value)))
         };
 
@@ -143,10 +149,10 @@ impl InitialStates {
 
 /// Parses a command-line value as JSON or EDN, falling back to a plain string.
 fn literal(text: &str) -> Datum {
-    if let Ok(value) = serde_json::from_str(text) {
-        return super::json::with_exact_floats(value, text);
+    if let Ok(value) = read_one(text, Syntax::Json) {
+        return value;
     }
-    match edn::read_one(text) {
+    match read_one(text, Syntax::Edn) {
         Ok(value) if value.as_atom().is_none() => value,
         _ => Datum::Text(text.to_owned()),
     }

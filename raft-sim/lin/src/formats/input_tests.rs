@@ -1,7 +1,7 @@
 //! Tests that every part of a file is used or reported, and of the formats of other tools.
 
 use super::*;
-use crate::{Exhausted, Level, Verdict};
+use crate::{Exhausted, Verdict};
 
 fn check_with(text: &str, options: &FileOptions, read: &ReadOptions) -> Result<FileAnswer, String> {
     check_file_as(text.as_bytes(), options, read, &mut || false, &mut || false)
@@ -23,6 +23,25 @@ fn assert_rejected(text: &str, expected: &str) {
     assert!(error.contains(expected), "{error}");
 }
 
+#[track_caller]
+fn is_valid_with(text: &str, read: &ReadOptions) -> bool {
+    check_with(text, &FileOptions::default(), read).unwrap().violation.is_none()
+}
+
+fn ignoring(name: &str) -> ReadOptions {
+    ReadOptions { ignored_fields: vec![name.into()], ..ReadOptions::default() }
+}
+
+fn assuming(assumption: Assumption) -> ReadOptions {
+    ReadOptions { assumptions: vec![assumption], ..ReadOptions::default() }
+}
+
+fn converted(text: &str, to: Format) -> Result<String, HistoryError> {
+    let read = ReadOptions::default();
+    let (text, _) = convert(text.as_bytes(), &FileOptions::default(), &read, to, &mut || false)?;
+    Ok(text)
+}
+
 /// Returns the two lines of an operation, with the given fields in each.
 fn operation(process: u64, f: &str, invoke: &str, ok: &str) -> String {
     let line = |kind: &str, fields: &str| {
@@ -36,15 +55,13 @@ fn operation(process: u64, f: &str, invoke: &str, ok: &str) -> String {
 fn a_field_that_may_hold_a_value_a_key_or_an_outcome_prevents_a_verdict() {
     let write = operation(0, "write", r#""value":1"#, r#""value":1"#);
     for (text, field) in [
-        (operation(0, "write", r#""val":1"#, r#""val":1"#), "val"),
+        (operation(0, "write", r#""value":null,"val":1"#, r#""val":1"#), "val"),
         (operation(0, "read", r#""value":null"#, r#""value":null,"result":5"#), "result"),
-        (operation(0, "read", "", r#""value":1,"ret":5"#), "ret"),
         (operation(0, "read", "", r#""vlaue":5"#), "vlaue"),
         (operation(0, "read", "", r#""observed":5"#), "observed"),
         (operation(0, "cas", r#""value":[1,2]"#, r#""value":[1,2],"success":false"#), "success"),
         (operation(0, "read", r#""k":"x""#, "") + &operation(0, "read", r#""k":"y""#, ""), "k"),
         (operation(0, "read", r#""key":1"#, "") + &operation(0, "read", r#""kye":1"#, ""), "kye"),
-        (operation(0, "read", r#""ts":"noon""#, ""), "ts"),
         (operation(0, "read", "", r#""k":"x""#) + &operation(0, "read", "", r#""k":"y""#), "k"),
         (operation(0, "write", r#""value":2"#, r#""error":"timeout""#), "error"),
         (operation(0, "read", "", r#""error":"timeout""#), "error"),
@@ -55,13 +72,11 @@ fn a_field_that_may_hold_a_value_a_key_or_an_outcome_prevents_a_verdict() {
         let text = write.clone() + &text;
         assert_rejected(&text, &format!("the field `{field}` is unknown"));
 
-        let read = ReadOptions { ignored_fields: vec![field.into()], ..ReadOptions::default() };
-        let ignoring = check_with(&text, &FileOptions::default(), &read);
-        assert_eq!(ignoring.unwrap().unused.ignored, [format!("the field `{field}`")]);
+        let answer = check_with(&text, &FileOptions::default(), &ignoring(field));
+        assert_eq!(answer.unwrap().unused.ignored, [format!("the field `{field}`")]);
     }
 
-    assert_rejected(&operation(0, "write", "", ""), "neither has any other event");
-    assert_rejected(&write.replace("type", "tpye"), "rename the field `tpye` to `type`");
+    assert_rejected(&write.replace("type", "tpye"), "the event has no `type`");
 }
 
 #[test]
@@ -73,55 +88,98 @@ fn remarks_that_agree_with_the_result_leave_the_verdict() {
 }
 
 #[test]
-fn a_field_that_divides_the_operations_is_also_tried_as_the_key() {
-    let history = |field: &str, last: &str| {
-        let [a, b] = ["a", "b"].map(|name| format!("{field}:\"{name}\""));
-        operation(0, "write", &format!("{a},\"value\":1"), "")
-            + &operation(0, "read", &a, r#""value":1"#)
-            + &operation(1, "read", &b, &format!("\"value\":{last}"))
+fn a_field_that_varies_and_repeats_like_a_key_prevents_a_verdict() {
+    let history = |name: &str, values: [u8; 3]| {
+        let [a, b, c] = values.map(|value| format!("\"{name}\":{value}"));
+        let events = operation(0, "write", &format!("{a},\"value\":1"), &a)
+            + &operation(0, "read", &b, r#""value":1"#)
+            + &operation(1, "read", &c, r#""value":1"#);
+        let whole = timed(0, &format!(r#"{{"Op":"put","Value":1,{a}}}"#), 1, "{}", 2)
+            + &timed(0, &format!(r#"{{"Op":"get",{b}}}"#), 3, "1", 4)
+            + &timed(1, &format!(r#"{{"Op":"get",{c}}}"#), 5, "1", 6);
+        [events, whole]
     };
 
-    for field in [r#""account""#, r#""id""#, r#""key":"x","table""#] {
-        assert_rejected(&history(field, "1"), "if it is a key, the history is a violation");
-        assert_rejected(&history(field, "null"), "if it is a key, the history is valid");
-        assert!(!is_valid(&history(field, "9")));
+    for name in ["account", "Id"] {
+        for text in [[7, 7, 8], [0, 0, 8]].map(|values| history(name, values)).concat() {
+            assert_rejected(&text, &format!("pass --ignore-field {name}"));
+            assert!(is_valid_with(&text, &ignoring(name)));
+        }
+        // A constant and a request id divide nothing.
+        for text in [[7, 7, 7], [0, 1, 2]].map(|values| history(name, values)).concat() {
+            assert!(is_valid(&text), "{text}");
+        }
     }
-    assert!(is_valid(&history(r#""replica""#, "1")));
+    for remark in ["replica", "node_id", "LatencyMs"] {
+        assert!(history(remark, [7, 7, 8]).iter().all(|text| is_valid(text)), "{remark}");
+    }
 
     let two = operation(0, "write", r#""user":1,"value":1"#, "")
         + &operation(1, "read", r#""user":2"#, r#""value":1"#);
-    assert_rejected(&two, "if it is a key");
-    assert!(is_valid(&two.replace("user", "uuid")));
-
-    // A value that never repeats is a request id.
-    assert!(is_valid(&history(r#""trace""#, "1").replacen("\"a\"", "\"c\"", 1)));
-
-    let read = ReadOptions { ignored_fields: vec!["account".into()], ..ReadOptions::default() };
-    assert!(check_with(&history(r#""account""#, "1"), &FileOptions::default(), &read).is_ok());
+    assert_rejected(&two, "`user` is unknown");
 }
 
 #[test]
-fn a_result_of_a_delete_that_may_be_wrong_prevents_a_pass() {
-    let put = operation(0, "put", r#""value":5"#, "");
-    let delete = |result: &str| operation(1, "delete", "", &format!("\"value\":{result}"));
-    for result in ["true", "1", "5", "\"OK\""] {
-        assert!(is_valid(&(put.clone() + &delete(result) + &delete("0"))), "{result}");
+fn a_result_of_a_delete_prevents_a_verdict() {
+    let history = |result: &str| {
+        operation(0, "put", r#""value":5"#, "")
+            + &operation(1, "delete", "", &format!("\"value\":{result}"))
+    };
+    assert!(is_valid(&history("null")) && is_valid(&history("\"OK\"")));
+
+    let read = ignoring("delete-result");
+    for text in ["true", "false", "0", "5"].map(history) {
+        assert_rejected(&text, "pass --ignore-field delete-result");
+        assert!(is_valid_with(&text, &read));
+        assert!(!is_valid_with(&(text + &operation(3, "get", "", r#""value":5"#)), &read));
+    }
+}
+
+#[test]
+fn a_write_of_nil_cannot_complete_with_a_value() {
+    let text = operation(0, "write", r#""value":null"#, r#""value":3"#);
+    assert_rejected(&text, "line 2: the response contains 3");
+}
+
+#[test]
+fn a_counter_that_is_absent_counts_as_0() {
+    let history = |sum: &str| {
+        operation(0, "read", "", r#""value":null"#)
+            + &operation(0, "add", r#""value":2"#, "")
+            + &operation(0, "read", "", &format!("\"value\":{sum}"))
+    };
+    assert!(is_valid(&history("2")) && !is_valid(&history("4")));
+    assert!(!is_valid(&(history("2") + &operation(0, "read", "", r#""value":null"#))));
+}
+
+#[test]
+fn values_that_may_be_pairs_need_proof_or_a_flag() {
+    let history = |calls: &[&str]| {
+        let event = |(client, call)| format!("{{:process {client} :type :invoke :f {call}}}\n");
+        calls.iter().enumerate().map(event).collect::<String>()
+    };
+    let write = ":write :value [0 3]";
+
+    for proof in [":read :value [0 nil]", ":cas :value [0 [3 4]]", ":cas :value [0 3 4]"] {
+        let edn = converted(&history(&[write, proof]), Format::Edn).unwrap();
+        assert!(edn.contains("MapEntry[0 3]"), "{edn}");
+    }
+    for other in [":read :value nil", ":write :value 3"] {
+        let edn = converted(&history(&[write, other]), Format::Edn).unwrap();
+        assert!(!edn.contains("MapEntry"), "{edn}");
+    }
+    for other in [":write :value [1 nil]", ":cas :value [[0 1] [0 2]]"] {
+        assert_rejected(&history(&[write, other]), "pass --keyed if they have keys, or --whole");
     }
 
-    let unknown = operation(2, "delete", "", "").replace("\"ok\"", "\"info\"");
-    let read =
-        ReadOptions { ignored_fields: vec!["delete-result".into()], ..ReadOptions::default() };
-    for text in [
-        delete("true"),
-        put.clone() + &delete("0"),
-        put.clone() + &delete("6"),
-        put.clone() + &delete("true") + &delete("true"),
-        unknown + &put + &delete("true"),
-    ] {
-        assert_rejected(&text, "which the model cannot check");
-        assert!(check_with(&text, &FileOptions::default(), &read).is_ok());
-        assert!(!is_valid(&(text + &operation(3, "get", "", r#""value":9"#))));
-    }
+    let whole = ReadOptions { keyed: Some(false), ..ReadOptions::default() };
+    let text = history(&[write]);
+    convert(text.as_bytes(), &FileOptions::default(), &whole, Format::Json, &mut || false).unwrap();
+
+    assert_rejected(
+        &history(&[":read :value [0 nil]", ":write :value 3"]),
+        "line 2: this value is not a [key value] pair, but [0 nil] on line 1 is",
+    );
 }
 
 #[test]
@@ -131,7 +189,7 @@ fn times_that_decrease_during_an_operation_are_checked_too() {
         let read = operation(1, "read", r#""time":50"#, &format!("\"time\":60,\"value\":{result}"));
         write.replacen('\n', &format!("\n{read}"), 1)
     };
-    assert_rejected(&history("null"), "the times decrease on line 4: if the lines are sorted");
+    assert_rejected(&history("null"), "line 4: the times decrease");
     assert!(is_valid(&history("1")));
 }
 
@@ -147,7 +205,7 @@ fn a_clients_next_operation_overlaps_one_that_another_client_completes_at_that_t
     let reads = read_between(1, "null", 2, 5) + &read_between(1, "null", 5, 9);
 
     assert!(is_valid(&(reads.clone() + &write)));
-    assert_rejected(&(write + &reads), "if the lines are sorted by time, the history is valid");
+    assert_rejected(&(write + &reads), "valid only in the order of the times");
 }
 
 #[test]
@@ -165,7 +223,7 @@ fn a_violation_that_depends_on_a_tie_between_clients_is_no_verdict() {
         + &read_between(1, "null", 5, 9);
 
     assert_rejected(&history, "begin their next operation at the time of line 3");
-    assert!(!is_valid(&(history + &read_between(1, "null", 10, 11))));
+    assert!(!is_valid_with(&history, &ignoring("time")));
 }
 
 #[test]
@@ -177,34 +235,33 @@ fn no_outcome_of_a_whole_operation_is_dropped() {
 
     for (text, expected) in [
         (put(r#"{"Ok":false}"#), "this unsuccessful operation"),
-        (put(r#"{},"Status":"timeout""#), "`Status` is unknown"),
-        (put(r#"{},"K":"a""#), "`K` is unknown"),
+        (put(r#"{},"Status":"timeout""#) + &delete("{}"), "`Status` is unknown"),
+        (put(r#"{},"K":"a""#) + &delete("{}"), "`K` is unknown"),
         (put("{}").replace("Return", "duration"), "no operation has a `Return`"),
-        (put("{}") + &delete(absent), "a delete that returns false"),
-        (put("{}") + &delete("0"), "a delete that returns false"),
-        (delete(found), "which the model cannot check"),
+        (put("{}") + &delete(absent), "this delete returns false"),
+        (put("{}") + &delete("0"), "this delete returns 0"),
+        (put(absent) + &delete(found), "this delete returns true"),
     ] {
         assert_rejected(&text, expected);
     }
 
-    assert!(is_valid(&(put("{}") + &delete(found))) && is_valid(&(put(absent) + &delete(absent))));
+    assert!(is_valid(&(put(absent) + &delete(absent))));
+
+    // Only the cas uses the flag of this shared struct.
     let get = timed(1, r#"{"Op":"get"}"#, 3, r#"{"Ok":false,"Value":1}"#, 4);
-    assert!(is_valid(&(put(r#"{"Ok":false}"#) + &get)));
+    let cas = timed(1, r#"{"Op":"cas","Old":1,"New":2}"#, 5, r#"{"Ok":true,"Value":0}"#, 6);
+    let shared = put(r#"{"Ok":false}"#) + &get;
+    assert!(is_valid_with(&shared, &ignoring("Ok")) && is_valid(&(shared + &cas)));
 }
 
 #[test]
 fn other_fields_are_reported() {
-    let write = r#""value":1,"shard":7,"node":"n1""#;
-    let read = r#""shard":7,"indx":3"#;
-    let text = operation(0, "read", read, read) + &operation(0, "write", write, write);
+    let text = operation(0, "read", r#""shard":7"#, r#""shard":7,"version":0"#)
+        + &operation(0, "write", r#""value":1,"shard":7,"node":"n1""#, r#""version":1"#)
+        + &operation(0, "read", r#""shard":7"#, r#""value":1,"version":1"#);
 
-    let unused = check(&text).unwrap().unused;
-    assert_eq!(unused.ignored, ["the field `node`"]);
-    let expected = [
-        "line 1: the field `indx` is ignored, for example 3; did you mean `index`?",
-        "line 1: the field `shard` is ignored, for example 7",
-    ];
-    assert_eq!(unused.warnings, expected);
+    let ignored = check(&text).unwrap().unused.ignored;
+    assert_eq!(ignored, ["node", "shard", "version"].map(|name| format!("the field `{name}`")));
 }
 
 #[test]
@@ -212,7 +269,6 @@ fn a_value_that_no_model_checks_is_rejected_or_reported() {
     let transfer = r#""value":{"from":0,"to":1,"amount":2}"#;
     for (text, expected) in [
         (operation(0, "delete", r#""value":"x""#, ""), "a delete takes no value"),
-        (operation(0, "delete", "", r#""value":false"#), "a delete that returns false"),
         (operation(0, "transfer", transfer, r#""value":false"#), "a rejected transfer"),
         (operation(0, "cas", r#""value":{"old":1,"new":2,"key":3}"#, ""), "a cas takes only"),
         (operation(0, "read", "", r#""value":{"a":1,"a":2}"#), "the key \"a\" twice"),
@@ -240,7 +296,7 @@ fn separate_logs_get_no_verdict_that_their_times_contradict() {
         let write = operation(0, "write", &format!("\"value\":1,{}", at(3)), &at(4));
         // The read of nil is the last operation by its times, and it is stale.
         for text in [read(1, 7) + &write, read(0, 1) + &read(1, 7) + &write] {
-            assert_rejected(&text, "if the lines are sorted by time, the history is a violation");
+            assert_rejected(&text, "valid only in the order of the lines");
         }
         assert!(is_valid(&(read(1, 1) + &write)), "{form}");
     }
@@ -249,9 +305,12 @@ fn separate_logs_get_no_verdict_that_their_times_contradict() {
                {:process 1 :type :ok :f :read :time 1766000000.000000006}
                {:process 0 :type :invoke :f :write :value 1 :time 1766000000.000000001}
                {:process 0 :type :ok :f :write :value 1 :time 1766000000.000000002}";
-    assert_rejected(edn, "sorted by time");
+    assert_rejected(edn, "sort them by time");
     assert_rejected(&operation(0, "read", r#""time":"noon""#, ""), "cannot read the time");
-    assert_rejected(&operation(0, "read", r#""time":1"#, r#""time":"10:00:00""#), "are dates");
+    assert_rejected(
+        &operation(0, "read", r#""time":1"#, r#""time":"2026-01-01 10:00:00""#),
+        "are dates",
+    );
 }
 
 #[test]
@@ -307,10 +366,10 @@ fn whole_operations_are_ordered_by_their_closed_intervals() {
 
     let cas = |ok| timed(0, r#"{"op":"cas","old":1,"new":2}"#, 1, ok, 2);
     assert!(is_valid(&cas(r#"{"ok":false}"#)) && !is_valid(&cas(r#"{"ok":true}"#)));
-    assert_rejected(&(cas(r#"{"ok":true}"#) + &cas("{}")), "line 2: unlike others");
 
     for (field, misspelt) in [("Return", "Retrun"), ("Output", "Ouput")] {
-        let text = timed(0, put, 1, r#"{"Ok":true}"#, 2).replace(field, misspelt);
+        let changed = timed(0, put, 3, r#"{"Ok":true}"#, 4).replace(field, misspelt);
+        let text = timed(0, put, 1, "{}", 2) + &changed;
         assert_rejected(&text, &format!("`{misspelt}` is unknown"));
     }
     assert_rejected(&timed(0, r#"{"Op":"put"}"#, 1, "{}", 2), "no field `value`");
@@ -331,13 +390,14 @@ fn an_error_for_an_absent_key_does_not_hide_a_lost_write() {
         assert!(!is_valid(&(put.clone() + &get(error, 5))), "{error}");
         assert!(is_valid(&(put.clone() + &get(error, 1))), "{error}");
     }
-    for error in ["get x: redis: nil", "key \"x\" not found", "rpc error: code = NotFound desc = x"]
-    {
+    for error in ["get x: redis: nil", "key \"x\" not found", "E42"] {
         let text = put.clone() + &get(error, 5);
-        assert_rejected(&text, "may mean that the key was absent");
+        assert_rejected(&text, "pass --assume read-error-is-absent");
+        assert!(!is_valid_with(&text, &assuming(Assumption::ReadErrorIsAbsent)), "{error}");
+        assert!(is_valid_with(&text, &assuming(Assumption::ReadErrorIsUnknown)), "{error}");
         assert!(is_valid(&text.replace("\"Call\":5", "\"type\":\"info\",\"Call\":5")), "{error}");
     }
-    for error in ["timeout", "leader not found", "lookup n1: no such host"] {
+    for error in ["timeout", "leader not found", "context deadline exceeded"] {
         assert!(is_valid(&(put.clone() + &get(error, 5))), "{error}");
     }
 }
@@ -349,38 +409,32 @@ fn a_cas_without_a_success_flag_is_not_assumed_to_succeed() {
     let history =
         |output, result| put.clone() + &cas(output) + &timed(1, r#"{"Op":"get"}"#, 5, result, 6);
 
-    for result in ["1", "2"] {
-        assert_rejected(&history("{}", result), "line 2: this cas has no success flag");
-    }
-    assert!(!is_valid(&history("{}", "9")));
+    for (result, has_swapped) in [("1", false), ("2", true)] {
+        let text = history("{}", result);
+        assert_rejected(&text, "line 2: this cas has no success flag");
+        assert_eq!(is_valid_with(&text, &assuming(Assumption::MissingOkIsTrue)), has_swapped);
 
-    let declared = r#"{},"type":"ok""#;
-    assert!(is_valid(&history(declared, "2")) && !is_valid(&history(declared, "1")));
-    for failure in [r#"{},"type":"fail""#, r#"{"Ok":false}"#] {
-        let text = history("{}", "2") + &cas(failure);
-        assert!(is_valid(&text), "{failure}");
-        assert!(check(&text).unwrap().unused.warnings[0].contains("is read as successful"));
+        let other = text.replace(r#""Old":1"#, r#""Old":5"#);
+        assert_eq!(is_valid_with(&other, &assuming(Assumption::MissingOkIsFalse)), !has_swapped);
     }
+    for output in [r#"{},"type":"ok""#, "true", r#"{"Value":true}"#] {
+        assert!(is_valid(&history(output, "2")) && !is_valid(&history(output, "1")), "{output}");
+    }
+
+    let mut both = assuming(Assumption::MissingOkIsFalse);
+    both.assumptions.push(Assumption::MissingOkIsTrue);
+    let error = check_with(&put, &FileOptions::default(), &both).unwrap_err();
+    assert!(error.contains("contradicts"), "{error}");
 }
 
 #[test]
 fn a_lock_operation_without_a_success_flag_is_not_assumed_to_succeed() {
-    let acquire = |output, call| timed(0, r#"{"Op":"acquire","Value":7}"#, call, output, call + 1);
-    let release = |output| timed(0, r#"{"Op":"release","Value":7}"#, 5, output, 6);
-    let held = acquire(r#"{"Ok":true,"Value":7}"#, 1);
-
-    assert_rejected(&acquire("{}", 1), "line 1: this acquire has no success flag");
-    assert_rejected(&(held.clone() + &release("{}")), "line 2: this release has no success flag");
+    let held = ("acquire", "7", r#"{"Ok":true,"Value":7}"#);
     for output in ["{}", r#"{"Value":7}"#] {
-        assert_rejected(&(held.clone() + &acquire(output, 3)), "line 2: unlike others");
+        let text = consecutive(&[held, ("release", "7", output)]);
+        assert_rejected(&text, "line 2: this release has no success flag");
+        assert!(is_valid_with(&text, &assuming(Assumption::MissingOkIsTrue)));
     }
-
-    // Only a false flag shows that this file does not drop false flags.
-    let history = |second| held.clone() + &acquire(second, 3) + &release("{}");
-    assert_rejected(&history(r#"{},"type":"fail""#), "line 3: this release has no success flag");
-    let text = history(r#"{"Ok":false}"#);
-    assert!(is_valid(&text));
-    assert!(check(&text).unwrap().unused.warnings[0].contains("is read as successful"));
 }
 
 #[test]
@@ -393,10 +447,10 @@ fn a_write_without_the_success_flag_of_other_writes_is_not_assumed_to_succeed() 
     let flag = r#"{"Ok":true}"#;
 
     for (first, second) in [(flag, "{}"), (flag, r#"{"Value":2}"#), ("true", "null")] {
-        for result in ["1", "2"] {
-            assert_rejected(&history(first, second, result), "line 2: unlike other writes");
-        }
-        assert!(!is_valid(&history(first, second, "9")));
+        let text = history(first, second, "1");
+        assert_rejected(&text, "line 2: this put has no success flag");
+        assert!(!is_valid_with(&text, &assuming(Assumption::MissingOkIsTrue)));
+        assert!(is_valid_with(&text, &assuming(Assumption::MissingOkIsFalse)));
     }
     for (first, second) in [("{}", "{}"), (flag, flag), (flag, r#"{},"type":"ok""#)] {
         assert!(is_valid(&history(first, second, "2")) && !is_valid(&history(first, second, "1")));
@@ -410,29 +464,30 @@ fn a_write_without_the_success_flag_of_other_writes_is_not_assumed_to_succeed() 
 fn a_read_without_a_result_may_have_returned_a_written_zero() {
     let put = |value, at| timed(0, &format!(r#"{{"Op":"put","Value":{value}}}"#), at, "{}", at + 1);
     let get = |output, at| timed(1, r#"{"Op":"get"}"#, at, output, at + 1);
-    let delete = timed(0, r#"{"Op":"delete"}"#, 5, "{}", 6);
 
     let zero = put(0, 1) + &get("{}", 3);
-    assert_rejected(&zero, "the read on line 2 has no result: if such reads returned a zero");
-    assert_rejected(&(put(0, 1) + &delete + &get("{}", 7)), "the history is a violation");
-    assert_rejected(&(zero.clone() + &delete + &get("{}", 7)), "for some choice of nil or a zero");
-
-    // The interpretations agree.
-    assert!(is_valid(&(get("{}", 1) + &put(0, 3))));
-    assert!(is_valid(&(get("{}", 1) + &put(0, 1))));
-    assert!(!is_valid(&(put(0, 1) + &put(1, 3) + &get("{}", 5))));
+    assert_rejected(&zero, "line 2: this read has no result, so it may have returned nil or 0");
+    assert!(!is_valid_with(&zero, &assuming(Assumption::MissingValueIsNil)));
 
     // The read cannot have returned a zero.
     assert!(!is_valid(&(zero + &get("0", 5))));
-    let other_key = put(0, 1).replace(r#""Op""#, r#""Key":"y","Op""#);
-    assert!(is_valid(&(other_key + &get("{}", 3))));
+    assert!(is_valid(&(get("{}", 1) + &put(1, 3))));
     for output in ["null", r#"{"Value":null}"#, r#"{"Found":false}"#, r#"{"Err":"ErrNoKey"}"#] {
         assert!(!is_valid(&(put(0, 1) + &get(output, 3))), "{output}");
     }
 
     let events = |ok| operation(0, "write", r#""value":0"#, "") + &operation(1, "read", "", ok);
-    assert_rejected(&events(""), "the read on line 4 has no result");
+    assert_rejected(&events(""), "line 4: this read has no result");
     assert!(!is_valid(&events(r#""value":null"#)) && !is_valid(&events(r#""found":false"#)));
+}
+
+#[test]
+fn a_write_without_a_value_writes_nil_only_on_request() {
+    let text = operation(0, "write", r#""value":1"#, "")
+        + &operation(0, "write", "", "")
+        + &operation(0, "read", "", "");
+    assert_rejected(&text, "line 3: this write has no field `value`");
+    assert!(is_valid_with(&text, &assuming(Assumption::MissingValueIsNil)));
 }
 
 /// Returns a history of one client without concurrency. Each step is the name of an operation, its
@@ -446,59 +501,6 @@ fn consecutive(steps: &[(&str, &str, &str)]) -> String {
     text
 }
 
-const OMITTED_GET: (&str, &str, &str) = ("get", "null", "{}");
-
-#[test]
-fn a_history_that_no_omitted_result_explains_is_a_violation() {
-    let overwritten = [("put", "0", "{}"), ("delete", "null", "{}"), ("put", "1", "{}")];
-    let history = |reads| consecutive(&[&overwritten[..], &vec![OMITTED_GET; reads]].concat());
-    assert!(!is_valid(&history(1)) && !is_valid(&history(4)));
-    assert_rejected(&history(5), "if such reads may have returned any value");
-
-    let enqueue = |value| ("enqueue", value, "{}");
-    let dequeue = |output| ("dequeue", "null", output);
-    let queue = ["0", "1", "2"].map(enqueue);
-    assert!(!is_valid(&consecutive(&[queue, ["{}", "{}", "2"].map(dequeue)].concat())));
-}
-
-#[test]
-fn an_omitted_result_may_be_any_of_the_written_zeros() {
-    let writes = [("put", "0", "{}"), ("put", r#""""#, r#"{},"type":"fail""#)];
-    for reads in [1, 5] {
-        let text = consecutive(&[&writes[..], &vec![OMITTED_GET; reads]].concat());
-        assert_rejected(&text, "the read on line 3 has no result");
-    }
-}
-
-#[test]
-fn an_omitted_result_does_not_depend_on_real_time_at_weaker_levels() {
-    let put_zero = |at| timed(1, r#"{"Op":"put","Value":0}"#, at, "{}", at);
-    let later_zero = consecutive(&[("put", "1", "{}"), OMITTED_GET]) + &put_zero(5);
-    let mut histories = vec![later_zero];
-
-    // The first reads return nil although the write of 0 has completed, and the last returns 0.
-    for reads in [1, 5] {
-        let steps = [vec![OMITTED_GET; reads], vec![("put", "1", "{}"), OMITTED_GET]].concat();
-        histories.push(put_zero(0) + &consecutive(&steps));
-    }
-
-    for text in &histories {
-        assert!(!is_valid(text), "{text}");
-        for level in [Level::Sequential, Level::Session] {
-            let options = FileOptions { level, ..FileOptions::default() };
-            let error = check_with(text, &options, &ReadOptions::default()).unwrap_err();
-            assert!(error.contains("has no result"), "{level:?}: {error}");
-        }
-    }
-
-    let mut steps = vec![("enqueue", "0", "{}"), ("enqueue", "1", "{}"), ("dequeue", "null", "{}")];
-    steps.push(("dequeue", "null", "1"));
-    steps.extend([("dequeue", "null", "{}"); 4]);
-    let options = FileOptions { level: Level::Sequential, ..FileOptions::default() };
-    let error = check_with(&consecutive(&steps), &options, &ReadOptions::default()).unwrap_err();
-    assert!(error.contains("line 3: this read has no result"), "{error}");
-}
-
 #[test]
 fn a_success_flag_is_not_an_echo_of_a_boolean_argument() {
     let flag = r#"{"Ok":true}"#;
@@ -510,30 +512,14 @@ fn a_success_flag_is_not_an_echo_of_a_boolean_argument() {
     };
     assert!(is_valid(&history("true", "true")) && !is_valid(&history("true", "false")));
 
-    // This file has its flags in `Ok`, so the result of the second write may be an echo.
-    assert_rejected(&history(flag, "false"), "line 2: unlike other writes");
-}
-
-#[test]
-fn a_long_number_is_scanned_only_once() {
-    // Scanning the long number for each read takes minutes.
-    let long = format!("0.5{}", "0".repeat(1_000_000));
-    let mut steps = vec![("put", &long[..], "{}")];
-    steps.resize(5_000, ("get", "null", "0.5"));
-    assert!(is_valid(&consecutive(&steps)));
-}
-
-#[test]
-fn a_result_of_true_counts_as_a_success_flag() {
-    let cas = |output| timed(0, r#"{"Op":"cas","Old":1,"New":2}"#, 1, output, 2);
-    let text = cas("true") + &cas("null") + &cas(r#"null,"type":"fail""#);
-    assert_rejected(&text, "line 2: unlike others");
+    let echo = consecutive(&[("put", "false", flag), ("put", "true", r#"{"Value":true}"#)]);
+    assert_rejected(&echo, "line 2: this put has no success flag");
 }
 
 #[test]
 fn an_unclear_outcome_is_not_converted() {
     let text = timed(0, r#"{"Op":"cas","Old":1,"New":2}"#, 1, "{}", 2);
-    let error = convert(text.as_bytes(), &FileOptions::default(), Format::Edn).unwrap_err();
+    let error = converted(&text, Format::Edn).unwrap_err();
     assert!(error.to_string().contains("this cas has no success flag"), "{error}");
 }
 
@@ -561,31 +547,7 @@ fn an_error_without_text_is_an_error() {
 }
 
 #[test]
-fn an_id_that_repeats_is_also_tried_as_the_key() {
-    // The lines are not in the order of their times.
-    let history = |[put, first, second]: [&str; 3], result| {
-        timed(1, &format!(r#"{{"Op":"get"{second}}}"#), 5, result, 6)
-            + &timed(0, &format!(r#"{{"Op":"put","Value":1{put}}}"#), 1, "{}", 2)
-            + &timed(1, &format!(r#"{{"Op":"get"{first}}}"#), 3, "1", 4)
-    };
-    let [a, b, c] = [r#","Id":7"#, r#","Id":8"#, r#","Id":9"#];
-
-    // `omitempty` drops the id 0.
-    for ids in [[a, a, b], ["", "", b], [a, a, ""]] {
-        assert_rejected(&history(ids, "1"), "`Id` is unknown: if it is a key, the history is a");
-        assert_rejected(&history(ids, "null"), "if it is a key, the history is valid");
-        assert!(!is_valid(&history(ids, "9")));
-    }
-    for ids in [[a, b, c], [a, a, a], [a, "", ""]] {
-        assert!(is_valid(&history(ids, "1")), "{ids:?}");
-    }
-
-    let read = ReadOptions { ignored_fields: vec!["Id".into()], ..ReadOptions::default() };
-    assert!(check_with(&history([a, a, b], "1"), &FileOptions::default(), &read).is_ok());
-}
-
-#[test]
-fn different_numbers_that_are_the_same_float_prevent_a_verdict() {
+fn a_number_that_a_float_would_round_prevents_a_verdict() {
     let json = |written: &str, read: &str| {
         timed(0, &format!(r#"{{"Op":"put","Value":{written}}}"#), 1, "{}", 2)
             + &timed(1, r#"{"Op":"get"}"#, 3, read, 4)
@@ -597,18 +559,18 @@ fn different_numbers_that_are_the_same_float_prevent_a_verdict() {
     let long = "0.10000000000000001";
     for history in [json, log] {
         for (written, read) in [("0.1", long), ("1", "1.00000000000000001"), ("0", "-1e-400")] {
-            assert_rejected(&history(written, read), "are the same 64-bit float");
+            assert_rejected(&history(written, read), "cannot be compared exactly");
         }
         let shortest = "0.9478274870593494";
-        assert_rejected(&history(shortest, "0.94782748705934938"), "are the same 64-bit float");
+        assert_rejected(&history(shortest, "0.94782748705934938"), "cannot be compared exactly");
         assert!(is_valid(&history("63.507569754", "63.507569754000000000")));
-        for (written, read) in [(long, long), ("1.5", "1.50"), ("0.001", "1.0E-3")] {
+        for (written, read) in [(shortest, shortest), ("1.5", "1.50"), ("0.001", "1.0E-3")] {
             assert!(is_valid(&history(written, read)), "{written} {read}");
         }
         assert!(!is_valid(&history("0.3", "0.30000000000000004")));
         assert!(!is_valid(&history("1", "\"1.00000000000000001\"")));
     }
-    assert_rejected(&log("0.1M", "0.10000000000000001M"), "are the same 64-bit float");
+    assert_rejected(&log("0.1M", "0.10000000000000001M"), "cannot be compared exactly");
 }
 
 #[test]
@@ -617,14 +579,14 @@ fn a_written_zero_under_an_unknown_name_is_not_read_as_nil() {
         timed(0, r#"{"Op":"put","Value":0}"#, 1, "{}", 2)
             + &timed(1, r#"{"Op":"get"}"#, 3, output, 4)
     };
-    assert_rejected(&history(r#"{"Data":0}"#), "line 2: the field `Data` is unknown");
+    assert_rejected(&history(r#"{"Data":0}"#), "line 2: this read has no result");
     assert!(is_valid(&history(r#"{"Value":0,"Version":0}"#)));
     assert!(!is_valid(&history(r#"{"Data":0}"#).replace("\"Value\":0", "\"Value\":1")));
 
     let flat = r#"{"op":"write","value":0,"start":1,"end":2}
                   {"op":"read","data":0,"start":3,"end":4}"#;
-    assert_rejected(flat, "line 2: the field `data` is unknown");
-    assert_rejected(&flat.replace("data", "node"), "the read on line 2 has no result");
+    assert_rejected(flat, "line 2: this read has no result");
+    assert_rejected(&flat.replace("0", "5"), "line 2: the field `data` is unknown");
 }
 
 #[test]
@@ -663,7 +625,7 @@ fn the_multi_register_of_knossos_is_read() {
 fn converted_edn_has_a_pair_in_every_event_and_a_new_process_after_info() {
     let text = operation(0, "put", r#""key":"a","value":1"#, "").replace("\"ok\"", "\"info\"")
         + &operation(0, "cas", r#""key":"a","value":{"old":2,"new":3}"#, r#""value":false"#);
-    let edn = convert(text.as_bytes(), &FileOptions::default(), Format::Edn).unwrap();
+    let edn = converted(&text, Format::Edn).unwrap();
     expect_test::expect![[r#"
         {:process 0, :type :invoke, :f :write, :value #clojure.lang.MapEntry["a" 1], :index 0}
         {:process 0, :type :info, :f :write, :value #clojure.lang.MapEntry["a" 1], :index 1}
@@ -696,12 +658,15 @@ fn reading_is_within_the_limits_in_every_format() {
     assert_eq!(check_file(many.as_bytes(), &small, &mut || false), limit(Exhausted::Memory));
 }
 
-/// The time limit is not polled within an event, so quadratic work would take minutes here.
+/// The time limit is not polled within an event, so quadratic work must be bounded.
 #[test]
-fn an_event_with_very_many_fields_is_read() {
-    let fields: Vec<String> = (0..30_000).map(|at| format!("\"f{at}\":1.5")).collect();
-    let unused = check(&operation(0, "read", &fields.join(","), "")).unwrap().unused;
-    assert_eq!(unused.ignored, ["29990 more unknown fields"]);
+fn an_event_has_a_limited_number_of_fields() {
+    let history = |count| {
+        let fields: Vec<String> = (0..count).map(|at| format!("\"f{at}\":1.5")).collect();
+        operation(0, "read", &fields.join(","), "")
+    };
+    assert_eq!(check(&history(100)).unwrap().unused.ignored[10], "90 more unknown fields");
+    assert_rejected(&history(30_000), "more than 1000 fields");
 }
 
 #[test]

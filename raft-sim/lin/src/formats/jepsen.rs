@@ -5,22 +5,35 @@
 
 mod etcd;
 mod extras;
+mod missing;
 mod operations;
+mod request;
 
 use extras::Extras;
+use missing::MissingValues;
 use operations::Operations;
-pub(super) use operations::is_operation;
 
 use super::{
-    classify::is_query,
+    ReadOptions,
+    classify::{is_absence, is_query},
     clock::{Clock, Time},
     datum::Datum,
+    edn::Maps,
     events::{Event, Kind},
-    fields::{Clients, Fields, Name, is_steps},
-    limits::{Meter, heap_bytes},
+    fields::{Clients, Fields, is_steps},
+    limits::Meter,
     unused::Unused,
 };
-use crate::history::HistoryError;
+use crate::{Level, history::HistoryError};
+
+/// The names of the fields that events and whole operations share. The first that occurs counts.
+const CLIENT: &[&str] = &["process", "clientid", "client", "thread"];
+const FOUND: &[&str] = &["found", "exists"];
+
+/// The names of the timestamp of an event.
+const TIME: &[&str] = &["time", "timestamp", "ts", "t", "timems", "timeus", "timens"];
+/// The names of the fields with which an event may contradict its type `ok`.
+const OUTCOME: &[&str] = &["error", "err", "exception", "status", "outcome"];
 
 /// The events of a file, and what else its parser found.
 #[derive(Debug, Default)]
@@ -30,110 +43,166 @@ pub(super) struct Parsed {
     pub(super) unused: Unused,
     /// Whether the file marks its values as `[key value]` pairs.
     pub(super) is_keyed: bool,
-    /// The unknown fields that might be keys, each with its value in every invocation.
-    pub(super) possible_keys: Vec<(String, Vec<Datum>)>,
-    /// The error to return instead of a pass, if an unclear outcome was read as unknown.
-    pub(super) unclear_outcome: Option<HistoryError>,
-    /// The positions in `events` of the replies that may belong to a read, and have neither a result
-    /// nor a report of an absent key.
-    pub(super) omitted_results: Vec<usize>,
-}
-
-/// A reader for the maps of one file.
-pub(super) struct JepsenReader<'a> {
-    pub(super) meter: Meter<'a>,
-    parsed: Parsed,
-    extras: Extras,
-    clock: Clock,
-    /// The timestamps that are not non-negative integers, by the position of their event.
-    exact_times: Vec<(usize, Time)>,
-    operations: Option<Operations>,
-    last_index: Option<u64>,
-    nemesis_events: usize,
-    /// Whether the verdict depends on which client performed an operation.
-    needs_clients: bool,
-    has_values: bool,
-    /// The line of the first write without a `value` field.
-    write_without_value: Option<usize>,
 }
 
 /// Returns whether `map` is an event or an operation, rather than unrelated data.
-pub(super) fn is_of_history(mut map: Fields) -> bool {
-    if is_operation(&map) && operations::names_operation(&map) {
+pub(super) fn is_of_history(map: &Fields<'_>) -> bool {
+    if operations::is_operation(map) && request::is_named(map) {
         return true;
     }
-    map.take_kind().is_ok_and(|kind| kind == Kind::Invoke || map.has(Name::F))
+    map.kind_in("type").is_some_and(|kind| kind == Kind::Invoke || map.has(&["f"]))
 }
 
-/// Runs the parser `read` without limits. An error is the last element of the result.
-pub(super) fn events_of(
-    read: impl FnOnce(&mut JepsenReader<'_>) -> Result<(), HistoryError>,
-) -> Vec<Result<Event, HistoryError>> {
-    let mut reader = JepsenReader::new(Meter::unlimited(), &[], false);
-    let error = read(&mut reader).and_then(|()| reader.complete()).err();
-    reader.parsed.events.into_iter().map(Ok).chain(error.map(Err)).collect()
-}
+/// Converts the `maps` of a file into events for a check at `level`.
+pub(super) fn parse(
+    maps: Maps<'_>,
+    mut meter: Meter<'_>,
+    read: &ReadOptions,
+    level: Level,
+) -> Result<Parsed, HistoryError> {
+    let mut context =
+        Context { read, extras: Extras::default(), missing: MissingValues::default() };
+    let mut form = None;
+    let mut nemesis_events = 0;
 
-impl<'a> JepsenReader<'a> {
-    /// Creates a reader that ignores the fields named in `ignored`.
-    pub(super) fn new(meter: Meter<'a>, ignored: &[String], needs_clients: bool) -> Self {
-        Self {
-            meter,
-            parsed: Parsed::default(),
-            extras: Extras::new(ignored, needs_clients),
-            clock: Clock::default(),
-            exact_times: Vec::new(),
-            operations: None,
-            last_index: None,
-            nemesis_events: 0,
-            needs_clients,
-            has_values: false,
-            write_without_value: None,
-        }
-    }
-
-    /// Reads the map that starts on `line`.
-    pub(super) fn add(&mut self, line: usize, mut map: Fields) -> Result<(), HistoryError> {
+    for map in maps {
+        let (line, mut map) = map?;
         let at_line = |reason| HistoryError::Line { line, reason };
-        map.check().map_err(at_line)?;
-        self.meter.charge(self.extras.take_new_bytes())?;
-
-        if map.get(Name::Process).is_some_and(is_nemesis) {
-            self.nemesis_events += 1;
-            if let Ok(kind) = map.take_kind()
-                && let Ok(Some(f)) = map.take_operation()
-            {
+        if map.get(&["process"]).is_some_and(is_nemesis) {
+            nemesis_events += 1;
+            if let (Some(kind), Ok(Some(f))) = (map.kind_in("type"), map.take_operation()) {
                 check_nemesis(kind, &f).map_err(at_line)?;
             }
-            return Ok(());
+            continue;
         }
 
-        map.validate(&[Name::Process]).map_err(at_line)?;
-        if self.parsed.events.is_empty() && self.operations.is_none() && is_operation(&map) {
-            self.operations = Some(Operations::default());
+        context.remove_ignored(&mut map);
+        let added = match form.get_or_insert_with(|| Form::of(&map)) {
+            Form::Events(events) => events.add(line, map, &mut context),
+            Form::Operations(operations) => operations.add(line, map, &mut context),
+        };
+        for event in added.map_err(at_line)? {
+            validate(event).map_err(at_line)?;
+            meter.charge_event(event)?;
         }
-        if let Some(operations) = &mut self.operations {
-            let added = operations.add(line, map, &mut self.extras).map_err(at_line)?;
-            let Some(operation) = added else { return Ok(()) };
-            self.meter.charge(heap_bytes(&operation.id))?;
-            for event in operation.events() {
-                validate(event).map_err(at_line)?;
-                self.meter.charge_event(event)?;
+        meter.charge(context.extras.take_new_bytes())?;
+    }
+
+    let mut unused = Unused::default();
+    unused.count(nemesis_events, "nemesis event");
+    context.extras.report(&mut unused)?;
+
+    let parsed = match form {
+        Some(Form::Events(events)) => events.finish(unused),
+        Some(Form::Operations(operations)) => operations.finish(unused, read, level)?,
+        None => Parsed { unused, ..Parsed::default() },
+    };
+    context.missing.check(&parsed.events, read)?;
+    Ok(parsed)
+}
+
+/// The options, and the records about a file that both of its forms need.
+struct Context<'a> {
+    read: &'a ReadOptions,
+    extras: Extras,
+    missing: MissingValues,
+}
+
+impl Context<'_> {
+    /// Removes the fields that the user asked to ignore.
+    fn remove_ignored(&mut self, map: &mut Fields<'_>) {
+        self.extras.record_harmless(map.split_off(&self.read.ignored_fields));
+    }
+}
+
+/// The maps of a file that have been read so far.
+enum Form {
+    Events(Events),
+    Operations(Operations),
+}
+
+impl Form {
+    fn of(first: &Fields<'_>) -> Self {
+        if operations::is_operation(first) {
+            Self::Operations(Operations::default())
+        } else {
+            Self::Events(Events::default())
+        }
+    }
+}
+
+/// The events of a file that has one map per event.
+#[derive(Default)]
+struct Events {
+    parsed: Parsed,
+    clock: Clock,
+    /// The timestamps that are not non-negative integers, by the position of their event.
+    exact_times: Vec<(usize, Time)>,
+    last_index: Option<u64>,
+}
+
+impl Events {
+    /// Reads the map that starts on `line`, and returns its event.
+    fn add(
+        &mut self,
+        line: usize,
+        mut map: Fields<'_>,
+        context: &mut Context<'_>,
+    ) -> Result<&[Event], String> {
+        let mut kind = map.take_kind()?;
+        let mut value = map.take(&["value"]);
+        let f = match map.take_operation()? {
+            Some(f) => f,
+            // Elle omits the operation name, so recognize transactions by their value.
+            None if kind != Kind::Invoke => String::new(),
+            None if value.as_ref().is_some_and(is_steps) => "txn".to_owned(),
+            None => return Err("the event has no `f`; add the name of the operation".into()),
+        };
+
+        // Jepsen has no type for a compare-and-set that found another value, so `--convert` marks
+        // such an event.
+        if kind == Kind::Fail && f == "cas" && map.get(&["swapped"]) == Some(&Datum::Bool(false)) {
+            kind = Kind::Ok;
+            value = map.take(&["swapped"]);
+        }
+
+        let may_be_read = kind == Kind::Ok && (is_query(&f) || f.is_empty());
+        if may_be_read && value.as_ref().is_none_or(|value| *value == Datum::Nil) {
+            let is_absent = take_absence(&mut map, &mut context.extras);
+            if !is_absent && value.is_none() {
+                context.missing.record_read(line);
             }
-            return Ok(());
+        } else if kind == Kind::Invoke && value.is_none() {
+            context.missing.record_call(line, &f);
         }
 
-        self.parsed.is_keyed |= map.has_pair;
-        let event = self.event(line, map).map_err(at_line)?;
-        validate(&event).map_err(at_line)?;
-        self.meter.charge_event(&event)?;
-        self.parsed.events.push(event);
-        Ok(())
+        let process = map.take(CLIENT).unwrap_or_default();
+        process.validate()?;
+        let client = self.parsed.clients.number(process);
+        self.parsed.is_keyed |= map.has_pair();
+        self.take_index(&mut map)?;
+        let time = if context.read.ignores("time") { None } else { self.take_time(&mut map)? };
+
+        // `value` holds the argument in an invocation and the result in a completion.
+        let (arg, ret) = match kind {
+            Kind::Invoke => (value.unwrap_or_default(), Datum::Nil),
+            Kind::Ok => (Datum::Nil, value.unwrap_or_default()),
+            Kind::Fail | Kind::Info => (Datum::Nil, Datum::Nil),
+        };
+        let key = map.take_or_nil("key");
+        let event = Event { line, time, client, kind, f, key, arg, ret, op: None, index: None };
+
+        match kind {
+            Kind::Invoke => context.extras.record_call(line, map),
+            Kind::Ok => context.extras.record_reply(&event, map),
+            Kind::Fail | Kind::Info => context.extras.record_harmless(map),
+        }
+        Ok(core::slice::from_ref(self.parsed.events.push_mut(event)))
     }
 
     /// Removes the event's index from `map`, and checks that the indexes increase.
-    fn take_index(&mut self, map: &mut Fields) -> Result<(), String> {
-        let Some(index) = map.get(Name::Index).and_then(Datum::as_count) else { return Ok(()) };
+    fn take_index(&mut self, map: &mut Fields<'_>) -> Result<(), String> {
+        let Some(index) = map.get(&["index"]).and_then(Datum::as_count) else { return Ok(()) };
         if let Some(last) = self.last_index
             && index <= last
         {
@@ -143,115 +212,43 @@ impl<'a> JepsenReader<'a> {
         }
 
         self.last_index = Some(index);
-        map.take(Name::Index);
+        map.take(&["index"]);
         Ok(())
     }
 
-    fn event(&mut self, line: usize, mut map: Fields) -> Result<Event, String> {
-        let mut kind = map.take_kind()?;
-        let f = map.take_operation()?;
-        self.take_index(&mut map)?;
-        let has_value = map.has(Name::Value);
-        let has_process = map.has(Name::Process);
-        let key = map.take(Name::Key);
-        let mut value = map.take(Name::Value);
+    /// Removes the timestamp of the next event from `map`, and returns it if it is a count.
+    fn take_time(&mut self, map: &mut Fields<'_>) -> Result<Option<u64>, String> {
+        let Some(time) = map.take(TIME).filter(|time| *time != Datum::Nil) else { return Ok(None) };
+        let time = Time::parse(&time)
+            .and_then(|time| self.clock.admit(time))
+            .map_err(|reason| format!("{reason}, or pass --ignore-field time"))?;
 
-        let f = match f {
-            Some(f) => f,
-            // Elle omits the operation name, so recognize transactions by their value.
-            None if kind != Kind::Invoke => String::new(),
-            None if is_steps(&value) => "txn".to_owned(),
-            None => {
-                return Err(map.missing_field_error(
-                    "the event has no :f",
-                    "f",
-                    "add the name of the operation",
-                ));
-            }
-        };
-        if kind == Kind::Invoke && !has_value && map.has(Name::Arg) {
-            return Err(
-                "the event has both :process and :arg; Jepsen's format expects the argument in \
-                 :value"
-                    .into(),
-            );
+        if time.as_count().is_none() {
+            self.exact_times.push((self.parsed.events.len(), time));
         }
-
-        self.has_values |= has_value;
-        if kind == Kind::Invoke && !has_value && matches!(&f[..], "write" | "put") {
-            self.write_without_value.get_or_insert(line);
-        }
-        let may_be_read = is_query(&f) || f.is_empty();
-        if kind == Kind::Ok && may_be_read && !has_value && !extras::reports_absence(&map) {
-            self.parsed.omitted_results.push(self.parsed.events.len());
-        }
-
-        // Jepsen has no type for a compare-and-set that found another value, so `--convert` marks
-        // such an event.
-        if kind == Kind::Fail && f == "cas" && map.take_other("swapped", &Datum::Bool(false)) {
-            kind = Kind::Ok;
-            value = Datum::Bool(false);
-        }
-
-        let client = self.parsed.clients.number(map.take(Name::Process));
-        // In these formats, `value` holds the argument in an invocation and the result in a
-        // completion.
-        let (arg, ret) = match kind {
-            Kind::Invoke => (value, Datum::Nil),
-            Kind::Ok => (Datum::Nil, value),
-            Kind::Fail | Kind::Info => (Datum::Nil, Datum::Nil),
-        };
-        let mut event =
-            Event { line, time: None, client, kind, f, key, arg, ret, op: None, index: None };
-
-        let time = match map.take(Name::Time) {
-            _ if self.extras.is_ignored("time") => None,
-            Datum::Nil => None,
-            time => Some(Time::parse(&map.exact("time").unwrap_or(time))?),
-        };
-        let time = self.extras.record_event_fields(&event, map, time, has_process);
-        if let Some(time) = time {
-            event.time = self.clock.admit(time)?.as_count();
-            if event.time.is_none() {
-                self.exact_times.push((self.parsed.events.len(), time));
-            }
-        }
-        Ok(event)
+        Ok(time.as_count())
     }
 
-    /// Returns the events, unless ignoring a part of the file could change the verdict.
-    pub(super) fn finish(mut self) -> Result<Parsed, HistoryError> {
-        self.complete()?;
-        Ok(self.parsed)
-    }
-
-    fn complete(&mut self) -> Result<(), HistoryError> {
-        let parsed = &mut self.parsed;
-        parsed.unused.count(self.nemesis_events, "nemesis event");
-        self.extras.report(&mut parsed.unused)?;
-        parsed.possible_keys = self.extras.take_possible_keys();
-
-        if let Some(operations) = &self.operations {
-            self.has_values = operations.has_values;
-            self.write_without_value = operations.write_without_value;
-        }
-        if let Some(line) = self.write_without_value {
-            let reason = "this write has no field `value`";
-            if !self.has_values {
-                let reason = format!("{reason}, and neither has any other event; add the values");
-                return Err(HistoryError::Line { line, reason });
-            }
-            parsed.unused.warnings.push(format!("line {line}: {reason}, so it writes nil"));
-        }
-
+    fn finish(mut self, unused: Unused) -> Parsed {
         if !self.exact_times.is_empty() {
-            rank_times(&mut parsed.events, &self.exact_times);
+            rank_times(&mut self.parsed.events, &self.exact_times);
         }
-        match self.operations.take() {
-            Some(operations) => operations.finish(parsed, self.needs_clients),
-            None => Ok(()),
-        }
+        Parsed { unused, ..self.parsed }
     }
+}
+
+/// Removes the fields of `map` which report that the key was absent. Returns whether there are any.
+fn take_absence(map: &mut Fields<'_>, extras: &mut Extras) -> bool {
+    let mut is_absent = false;
+    if map.get(FOUND) == Some(&Datum::Bool(false)) {
+        is_absent = true;
+        extras.record_harmless(map.split_off(FOUND));
+    }
+    if map.get(OUTCOME).is_some_and(is_absence) {
+        is_absent = true;
+        extras.record_harmless(map.split_off(OUTCOME));
+    }
+    is_absent
 }
 
 /// Fails if a part of `event` that the check uses holds an invalid value.

@@ -7,8 +7,6 @@
 //! such as nemesis events, setup messages and stack traces, are ignored and counted. A line that
 //! looks like a client's event is never ignored: it must be complete and have one of these prefixes.
 
-use std::borrow::Cow;
-
 use super::{
     codec::quoted,
     datum::Datum,
@@ -21,18 +19,9 @@ use super::{
 use crate::history::HistoryError;
 
 /// The prefix of an event line in Jepsen logs up to 2017.
-pub const MARKER: &str = "jepsen.util - ";
+pub(super) const MARKER: &str = "jepsen.util - ";
 /// The names of the logger that writes events, before and since Jepsen 0.3.12.
 const LOGGERS: [&str; 2] = ["jepsen.util", "jepsen.print"];
-
-/// Parses the client events in the text of a `jepsen.log`. Other lines are ignored, unless they look
-/// like a client's event, which is an error.
-pub fn events(text: &str) -> impl Iterator<Item = Result<Event, HistoryError>> {
-    let mut clients = Clients::default();
-    (1..).zip(text.lines()).filter_map(move |(line, content)| {
-        at_line(line, log_line(content, &mut clients, usize::MAX)).transpose()
-    })
-}
 
 /// Parses the text of a `jepsen.log`.
 pub(super) fn log(text: &str, mut meter: Meter<'_>) -> Result<Parsed, HistoryError> {
@@ -59,7 +48,6 @@ fn log_line(
     clients: &mut Clients,
     elements_max: usize,
 ) -> Result<Option<Event>, String> {
-    let content = &*without_colours(content);
     let Some(rest) = event_text(content) else {
         return if has_stray_event(content) {
             Err("this line looks like an operation, but jepsen.print or jepsen.util did not log \
@@ -74,7 +62,7 @@ fn log_line(
     // that the value differed. Newer logs report errors in the same form.
     let before = &content[..content.len() - rest.len()];
     let failure_is_reply =
-        before.trim_end_matches(is_separator).ends_with(DASHES) && before.contains(LOGGERS[0]);
+        before.trim_end_matches(is_separator).ends_with('-') && before.contains(LOGGERS[0]);
     parse_event(rest, failure_is_reply, clients, elements_max)
 }
 
@@ -87,14 +75,12 @@ pub(super) fn history(text: &str, mut meter: Meter<'_>) -> Result<Parsed, Histor
     let mut in_error = false;
 
     for (line, content) in (1..).zip(text.lines()) {
-        let content = without_colours(content);
         let content = content.trim_start_matches('\u{feff}').trim_start();
-        let is_note = ["```", "//", "#", ";"].iter().any(|note| content.starts_with(note));
         let is_text = in_error && !is_event(content) && !is_malformed_event(content);
         if content.is_empty() {
             continue;
         }
-        if is_text || is_note {
+        if is_text {
             others += 1;
             continue;
         }
@@ -117,18 +103,6 @@ pub(super) fn history(text: &str, mut meter: Meter<'_>) -> Result<Parsed, Histor
     Ok(parsed)
 }
 
-/// Removes the colour codes that a line has if it was captured from a terminal.
-pub(super) fn without_colours(line: &str) -> Cow<'_, str> {
-    let Some((start, rest)) = line.split_once("\x1b[") else { return Cow::Borrowed(line) };
-    let texts = rest.split("\x1b[").map(|piece| {
-        piece
-            .trim_start_matches(|c: char| c.is_ascii_digit() || c == ';')
-            .strip_prefix('m')
-            .unwrap_or(piece)
-    });
-    Cow::Owned([start].into_iter().chain(texts).collect())
-}
-
 fn at_line(
     line: usize,
     event: Result<Option<Event>, String>,
@@ -143,12 +117,9 @@ fn at_line(
 pub(super) fn event_text(content: &str) -> Option<&str> {
     let (_, rest) = LOGGERS.iter().find_map(|logger| content.split_once(logger))?;
     let rest = rest.strip_prefix(':').unwrap_or(rest);
-    let rest = rest.trim_start_matches(|c| is_separator(c) || DASHES.contains(&c));
+    let rest = rest.trim_start_matches(|c| is_separator(c) || c == '-');
     (is_event(rest) || is_malformed_event(rest) || is_number(rest.trim_end())).then_some(rest)
 }
-
-/// A hyphen, and the dashes that word processors and chat tools substitute for it.
-const DASHES: [char; 3] = ['-', '\u{2013}', '\u{2014}'];
 
 /// Returns whether `c` separates fields: a tab, or the whitespace, comma or semicolon that an
 /// editor or spreadsheet may substitute.

@@ -17,7 +17,7 @@ const POLL_BYTES: u64 = 1 << 20;
 pub(super) const TOO_MANY_ELEMENTS: &str = "the event has too many elements; split it";
 
 /// Returns the maximum number of elements in the values of one event.
-pub(super) fn elements_max(budget: &Budget) -> usize {
+fn elements_max(budget: &Budget) -> usize {
     usize::try_from(budget.memory_bytes.max(BYTES_MIN) / BYTES_PER_ELEMENT).unwrap_or(usize::MAX)
 }
 
@@ -33,7 +33,7 @@ pub(super) struct Meter<'a> {
     used: u64,
     limit: u64,
     pub(super) elements_max: usize,
-    stop: Option<&'a mut dyn FnMut() -> bool>,
+    stop: &'a mut dyn FnMut() -> bool,
 }
 
 impl<'a> Meter<'a> {
@@ -41,11 +41,7 @@ impl<'a> Meter<'a> {
     pub(super) fn new(budget: &Budget, stored: usize, stop: &'a mut dyn FnMut() -> bool) -> Self {
         let used = stored as u64;
         let elements_max = elements_max(budget);
-        Self { used, limit: bytes_max(budget, used), elements_max, stop: Some(stop) }
-    }
-
-    pub(super) const fn unlimited() -> Self {
-        Self { used: 0, limit: u64::MAX, elements_max: usize::MAX, stop: None }
+        Self { used, limit: bytes_max(budget, used), elements_max, stop }
     }
 
     /// Adds `bytes` to the estimate. Fails if a limit is reached.
@@ -57,7 +53,7 @@ impl<'a> Meter<'a> {
         }
 
         let is_due = before / POLL_BYTES != self.used / POLL_BYTES;
-        if is_due && self.stop.as_mut().is_some_and(|stop| stop()) {
+        if is_due && (self.stop)() {
             return Err(HistoryError::Limit { exhausted: Exhausted::Stopped });
         }
         Ok(())
@@ -70,7 +66,7 @@ impl<'a> Meter<'a> {
     }
 }
 
-pub(super) fn heap_bytes(value: &Datum) -> usize {
+fn heap_bytes(value: &Datum) -> usize {
     match value {
         Datum::Nil | Datum::Bool(_) | Datum::Int(_) => 0,
         Datum::Text(text) | Datum::Keyword(text) => text.capacity(),

@@ -5,24 +5,22 @@
 //! parsed strictly into events. The events are then paired into operations and checked. Start with
 //! [`check_file`], and see docs/reference/files.md for the formats.
 //!
+//! A file whose meaning is ambiguous is rejected with an error that names the entry of
+//! [`ReadOptions`] which settles it.
+//!
 //! | module | purpose |
 //! | --- | --- |
-//! | `text` | decodes bytes to text: gzip, UTF-16, byte-order marks |
-//! | `edn`, `json` | parse text into values, in any layout |
-//! | `fields` | holds the fields of one event |
-//! | `jsonl`, `elle_json`, `jepsen_log` | parse the individual formats |
-//! | `jepsen` | converts maps of events, or of whole operations, to events |
+//! | `text` | decodes bytes to text |
+//! | `edn`, `datum`, `fields` | parse EDN and JSON into values and maps |
+//! | `jsonl`, `jepsen`, `jepsen_log` | convert the individual formats to events |
 //! | `classify` | recognises unset values, acknowledgements and errors |
 //! | `clock`, `order` | parse timestamps, and compare their order with that of the lines |
 //! | `unused`, `limits` | report ignored input, and bound the memory and time for reading |
-//! | `deletes` | finds results of deletes that could change a verdict |
-//! | `fractions` | finds different numbers that are rounded to the same float |
 //! | `recognise`, `keyed` | detect the format, the model, and `[key value]` pairs |
 //! | `events` | pairs invocations with replies |
 //! | `codec`, `codecs/` | translate names and values for each model |
 //! | `decoded` | exposes a codec to model-independent code |
 //! | `initial` | handles the state before the first operation |
-//! | `guess`, `suggest` | find initial values that would make a history valid |
 //! | `survey` | distinguishes histories from other files |
 //! | `check`, `describe` | reach the verdict and report it in the file's own terms |
 //! | `failed` | finds failed operations whose effect was observed |
@@ -31,32 +29,25 @@
 mod check;
 mod classify;
 mod clock;
-pub mod codec;
+mod codec;
 mod codecs;
 pub mod datum;
 mod decoded;
-mod deletes;
 mod describe;
 pub mod edn;
-pub mod elle_json;
-pub mod events;
+mod events;
 mod failed;
 mod fields;
 mod file;
-mod fractions;
-mod guess;
 mod initial;
 mod jepsen;
-pub mod jepsen_log;
-mod json;
-pub mod jsonl;
+mod jepsen_log;
+mod jsonl;
 mod keyed;
 mod limits;
 mod names;
-mod omitted;
 mod order;
 mod recognise;
-mod suggest;
 #[doc(hidden)]
 pub mod survey;
 #[doc(hidden)]
@@ -71,39 +62,34 @@ mod tests;
 #[cfg(test)]
 mod truth_tests;
 
-use codec::{Codec, KvCodec, RegisterCodec, StringsCodec};
-use codecs::lists::ListsCodec;
+use codec::Codec;
+use codecs::{
+    bank::BankCodec, counter::CounterCodec, kv::KvCodec, list_append::ListAppendCodec,
+    lists::ListsCodec, lock::LockCodec, queue::QueueCodec, register::RegisterCodec,
+    rw_register::RwRegisterCodec, set::SetCodec, strings::StringsCodec,
+};
+use datum::Datum;
 use decoded::{DecodedHistory, Recorder, TypedHistory};
 use events::{Event, History, PairedEvents, check_time_order, pair, pair_all};
 use fields::Clients;
 use file::File;
-use guess::Guess;
-use objects::{
-    BankCodec, CounterCodec, ListAppendCodec, LockCodec, QueueCodec, RwRegisterCodec, SetCodec,
-};
+use order::Order;
 
 pub use check::{FileAnswer, ReadOptions, check_file_as};
 pub use describe::{ToldOperation, Violation};
 pub use initial::Initial;
-pub use names::{Format, ModelName};
+pub use names::{Assumption, Format, ModelName};
 pub use unused::Unused;
 
 use super::{
     Budget, Explanation, Level, Report,
     history::{HistoryError, Operation},
+    model::Model,
     models::{
         bank::Bank, counter::Counter, kv::Kv, lock::Lock, queue::Queue, rw_register::RwRegister,
         set::Set, strings::Strings, txn::ListAppend,
     },
 };
-
-/// Codecs for the models other than registers and key-value stores.
-pub mod objects {
-    pub use super::codecs::{
-        bank::BankCodec, counter::CounterCodec, list_append::ListAppendCodec, lock::LockCodec,
-        queue::QueueCodec, rw_register::RwRegisterCodec, set::SetCodec,
-    };
-}
 
 /// Options that select how a history file is read and checked.
 #[derive(Clone, Copy, Debug, Default)]
@@ -145,19 +131,8 @@ struct ParsedFile {
 }
 
 impl ParsedFile {
-    /// Parses `content` for a conversion, and also returns the parts of it that are not used.
-    fn read(
-        content: &[u8],
-        options: &FileOptions,
-        read: &ReadOptions,
-        stop: &mut dyn FnMut() -> bool,
-    ) -> Result<(Self, Unused), HistoryError> {
-        let mut file = File::read(content, options, read.interpretation(), stop)?;
-        // The converted file would record an unclear outcome as `info`, and could then pass.
-        if let Some(error) = file.ambiguities.unclear_outcome.take() {
-            return Err(error);
-        }
-
+    /// Chooses the model for `file`, and also returns the parts of the file that are not used.
+    fn new(mut file: File, options: &FileOptions) -> Result<(Self, Unused), HistoryError> {
         let model = file.select_model(options)?;
         let File { format, events, clients, unused, .. } = file;
         Ok((Self { format, model, events, clients }, unused))
@@ -182,7 +157,7 @@ struct Decoder<'a> {
 
 impl Decoder<'_> {
     /// Decodes the events with `codec`. `model` builds the model from the resulting history.
-    fn decode<C: Codec<Model: Guess<State: 'static> + 'static> + 'static>(
+    fn decode<C: Codec<Model: Model<State: 'static> + 'static> + 'static>(
         self,
         mut codec: C,
         model: impl FnOnce(&History<C::Model>) -> C::Model,
@@ -285,39 +260,36 @@ pub fn check_file(
 /// # Errors
 /// Returns an error for the first invalid line. Malformed input is never repaired.
 pub fn read_jsonl(text: &str) -> Result<Vec<Operation>, HistoryError> {
-    pair(&mut KvCodec, jsonl::events(text))
+    pair(&mut KvCodec, jsonl::events(text, usize::MAX, &[]))
 }
 
-/// Converts the history file `content` to the format `to`.
+/// Converts the history file `content` to the format `to`, and also returns the parts of `content`
+/// that were left out. `stop` is polled while a large file is read.
 ///
 /// The output is parsed again and compared with the input, so a successful conversion always
 /// describes the same history.
 ///
 /// # Errors
-/// Returns an error if `content` cannot be read as a history, or if the history cannot be expressed
-/// in `to`.
-pub fn convert(content: &[u8], options: &FileOptions, to: Format) -> Result<String, HistoryError> {
-    convert_as(content, options, &ReadOptions::default(), to, &mut || false).map(|(text, _)| text)
-}
-
-/// Converts like [`convert`], and also returns the parts of `content` that were left out. `stop` is
-/// polled while a large file is read.
-///
-/// # Errors
-/// Fails like [`convert`], or with [`HistoryError::Limit`].
-pub fn convert_as(
+/// Fails if `content` cannot be read as a history within the limits, or if the history cannot be
+/// expressed in `to`.
+pub fn convert(
     content: &[u8],
     options: &FileOptions,
     read: &ReadOptions,
     to: Format,
     stop: &mut dyn FnMut() -> bool,
 ) -> Result<(String, Unused), HistoryError> {
-    let (file, unused) =
-        ParsedFile::read(content, options, read, stop).map_err(limits::reported)?;
-    Ok((write_verified(file, to).map_err(limits::reported)?, unused))
+    let (file, unused) = File::read(content, options, read, Order::Lines, stop)
+        .and_then(|file| ParsedFile::new(file, options))
+        .map_err(limits::reported)?;
+    Ok((write_verified(file, read, to).map_err(limits::reported)?, unused))
 }
 
-fn write_verified(mut file: ParsedFile, to: Format) -> Result<String, HistoryError> {
+fn write_verified(
+    mut file: ParsedFile,
+    read: &ReadOptions,
+    to: Format,
+) -> Result<String, HistoryError> {
     fields::number_from_zero(&mut file.events);
     if to == Format::Edn {
         write::retire_after_info(&mut file.events);
@@ -327,6 +299,10 @@ fn write_verified(mut file: ParsedFile, to: Format) -> Result<String, HistoryErr
     let failure_is_reply = from == Format::JepsenLog && model == ModelName::CasRegister;
     let text =
         write::write(to, model, events, from != Format::Jsonl, &|f| failure_is_reply && f == "cas");
+
+    // Plain lists that needed `--whole` in the input still need it in the output.
+    let is_whole = read.keyed == Some(false) && events.iter().all(|event| event.key == Datum::Nil);
+    let read = ReadOptions { keyed: is_whole.then_some(false), ..ReadOptions::default() };
     let original = summarize(file)?;
 
     // The input was within the limits, and the output describes the same history.
@@ -341,8 +317,8 @@ fn write_verified(mut file: ParsedFile, to: Format) -> Result<String, HistoryErr
         })
     };
 
-    let reread =
-        ParsedFile::read(text.as_bytes(), &options, &ReadOptions::default(), &mut || false);
+    let reread = File::read(text.as_bytes(), &options, &read, Order::Lines, &mut || false)
+        .and_then(|file| ParsedFile::new(file, &options));
     match reread.and_then(|(file, _)| summarize(file)) {
         Ok(converted) => match write::difference(&original, &converted) {
             None => Ok(text),

@@ -1,4 +1,4 @@
-//! The names of history formats and models, as used on the command line and in reports.
+//! The names of formats, models and assumptions, as used on the command line and in reports.
 
 use core::fmt;
 
@@ -99,5 +99,33 @@ impl ModelName {
     /// Returns whether one operation can use several keys, so that the state is a map of all keys.
     pub(super) const fn has_transactions(self) -> bool {
         matches!(self, Self::RwRegister | Self::ListAppend)
+    }
+}
+
+names! {
+    /// A statement about a file that settles what an ambiguous part of it means.
+    Assumption {
+        /// A write or a read without a value has the value nil.
+        MissingValueIsNil => "missing-value-is-nil",
+        /// An operation without a success flag succeeded.
+        MissingOkIsTrue => "missing-ok-is-true",
+        /// An operation without a success flag was rejected. A plain write may still have taken
+        /// effect.
+        MissingOkIsFalse => "missing-ok-is-false",
+        /// A read with an unfamiliar error found no value.
+        ReadErrorIsAbsent => "read-error-is-absent",
+        /// A read with an unfamiliar error has an unknown outcome.
+        ReadErrorIsUnknown => "read-error-is-unknown",
+    }
+}
+
+impl Assumption {
+    /// Returns whether no file can satisfy both this assumption and `other`.
+    pub(super) const fn contradicts(self, other: Self) -> bool {
+        matches!(
+            (self, other),
+            (Self::MissingOkIsTrue, Self::MissingOkIsFalse)
+                | (Self::ReadErrorIsAbsent, Self::ReadErrorIsUnknown)
+        )
     }
 }

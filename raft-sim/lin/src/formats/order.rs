@@ -5,7 +5,7 @@
 //! lock. If lines were buffered or joined afterwards, only the timestamps define real time. A file
 //! does not show which of the two happened, so it is checked in both orders.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::events::{Event, Kind};
 
@@ -15,9 +15,6 @@ pub(super) enum Order {
     Lines,
     /// The order of the timestamps, in which each client's own events keep their order.
     Times,
-    /// The order of the timestamps, in which all operations at a [tie](sort) overlap, even those of
-    /// one client. A violation in this order does not depend on how the ties are broken.
-    TimesWithOverlappingTies,
 }
 
 /// Returns the line of the first event whose timestamp is less than an earlier one.
@@ -33,23 +30,21 @@ pub(super) fn first_decrease(events: &[Event]) -> Option<usize> {
     None
 }
 
-/// Sorts `events` into `order`. Returns the line of the earliest tie, which is a time at which
-/// several clients complete an operation and invoke their next one. No sequence of those events
-/// keeps the order of each client and lets all operations of different clients overlap.
-pub(super) fn sort(events: &mut Vec<Event>, order: Order) -> Option<usize> {
-    if order == Order::Lines {
-        return None;
-    }
-
+/// Sorts `events` by time. Returns the line of the earliest tie, which is a time at which several
+/// clients complete an operation and invoke their next one. No sequence of those events keeps the
+/// order of each client and lets all operations of different clients overlap.
+pub(super) fn sort(events: &mut Vec<Event>) -> Option<usize> {
     let times = times_of(events);
-    let tied = tied_invocations(events, &times);
-    let first_tie = tied.first().map(|&invocation| events[invocation].line);
-    if order == Order::TimesWithOverlappingTies {
-        continue_as_new_clients(events, &tied);
-    }
+    let mut successions = successions(events, &times);
+    successions.sort_by_key(|succession| times[succession.invocation]);
+    let first_tie = successions.array_windows().find_map(|[first, second]| {
+        let [first, second] = [first.invocation, second.invocation];
+        let is_tie = times[first] == times[second] && events[first].client != events[second].client;
+        is_tie.then_some(events[first].line)
+    });
 
     let mut phases: Vec<Phase> = events.iter().map(|event| Phase::of(event.kind)).collect();
-    for Succession { completion, invocation } in successions(events, &times) {
+    for Succession { completion, invocation } in successions {
         phases[completion] = Phase::Succession;
         phases[invocation] = Phase::Succession;
     }
@@ -110,35 +105,4 @@ fn successions(events: &[Event], times: &[u64]) -> Vec<Succession> {
         }
     }
     found
-}
-
-/// Returns the positions of the invocations that are part of a tie, in the order of time.
-fn tied_invocations(events: &[Event], times: &[u64]) -> Vec<usize> {
-    let mut by_time: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
-    for Succession { invocation, .. } in successions(events, times) {
-        by_time.entry(times[invocation]).or_default().push(invocation);
-    }
-
-    let has_several_clients = |invocations: &Vec<usize>| {
-        invocations.array_windows().any(|&[a, b]| events[a].client != events[b].client)
-    };
-    by_time.into_values().filter(has_several_clients).flatten().collect()
-}
-
-/// Gives a client a new id from each of `invocations` on, so that the invocation can precede the
-/// client's previous completion.
-fn continue_as_new_clients(events: &mut [Event], invocations: &[usize]) {
-    let invocations: BTreeSet<usize> = invocations.iter().copied().collect();
-    let mut highest_id = events.iter().map(|event| event.client).max().unwrap_or(0);
-    let mut new_ids = BTreeMap::new();
-
-    for (position, event) in events.iter_mut().enumerate() {
-        if invocations.contains(&position) {
-            highest_id = highest_id.wrapping_add(1);
-            new_ids.insert(event.client, highest_id);
-        }
-        if let Some(&id) = new_ids.get(&event.client) {
-            event.client = id;
-        }
-    }
 }

@@ -10,16 +10,14 @@ use super::{
     Format, ModelName,
     codec::start_of,
     datum::Datum,
-    edn,
+    edn::{Maps, Syntax},
     events::{Event, Kind},
-    fields::{Fields, Name},
-    jepsen,
-    jepsen_log::{self, without_colours},
-    json::{Values, skip_comments},
+    fields::Fields,
+    jepsen, jepsen_log,
 };
 use crate::history::HistoryError;
 
-/// The maximum number of elements in a first event from which a format is detected.
+/// The maximum number of elements in a first event from which a history is recognised.
 const ELEMENTS_MAX: usize = 10_000;
 /// The maximum number of distinct operation names to collect. Every model has fewer.
 const NAMES_MAX: usize = 12;
@@ -27,22 +25,27 @@ const NAMES_MAX: usize = 12;
 /// Returns whether `start`, the beginning of a text, begins with an event or an operation, or is a
 /// Jepsen log that contains one.
 pub(super) fn is_history(start: &str) -> bool {
-    let map = match format(start) {
+    let map = match format(start, ELEMENTS_MAX) {
         Ok(Format::HistoryTxt | Format::JepsenLog) => return true,
-        Ok(Format::Edn) => edn::first_map(start, ELEMENTS_MAX),
-        Ok(_) => Values::new(start, ELEMENTS_MAX).next().and_then(Result::ok).map(|(_, map)| map),
+        Ok(Format::Edn) => first_map(start, Syntax::Edn, ELEMENTS_MAX),
+        Ok(_) => first_map(start, Syntax::Json, ELEMENTS_MAX),
         Err(_) => None,
     };
-    map.is_some_and(jepsen::is_of_history)
+    map.is_some_and(|map| jepsen::is_of_history(&map))
 }
 
-/// Detects the format of `text`, mainly from how it begins.
-pub(super) fn format(text: &str) -> Result<Format, HistoryError> {
+fn first_map(text: &str, syntax: Syntax, elements_max: usize) -> Option<Fields<'_>> {
+    let (_, map) = Maps::new(text, syntax, elements_max).next()?.ok()?;
+    Some(map)
+}
+
+/// Detects the format of `text`, mainly from its first event of at most `elements_max` elements.
+pub(super) fn format(text: &str, elements_max: usize) -> Result<Format, HistoryError> {
     let start = skip_blanks(text);
     let inside = start.strip_prefix(['[', '(']).map_or(start, skip_blanks);
     if let Some(map) = inside.strip_prefix('{').map(skip_blanks) {
         if map.starts_with(['"', '\'', '}']) {
-            return Ok(kind_of_json(text));
+            return Ok(kind_of_json(text, elements_max));
         }
         if map.starts_with([':', '#']) {
             return Ok(Format::Edn);
@@ -59,11 +62,11 @@ pub(super) fn format(text: &str) -> Result<Format, HistoryError> {
         return Ok(Format::Edn);
     }
 
-    let first = &*without_colours(start.lines().next().unwrap_or_default());
+    let first = start.lines().next().unwrap_or_default();
     if jepsen_log::is_event(first) && jepsen_log::event_text(first).is_none() {
         return Ok(Format::HistoryTxt);
     }
-    if text.lines().any(|line| jepsen_log::event_text(&without_colours(line)).is_some()) {
+    if text.lines().any(|line| jepsen_log::event_text(line).is_some()) {
         return Ok(Format::JepsenLog);
     }
 
@@ -77,29 +80,20 @@ pub(super) fn format(text: &str) -> Result<Format, HistoryError> {
     })
 }
 
-/// Returns `text` without leading whitespace and comments, in either JSON or EDN syntax.
+/// Returns `text` without leading whitespace and EDN comments.
 fn skip_blanks(text: &str) -> &str {
-    let mut rest = skip_comments(text);
+    let mut rest = text.trim_start();
     while rest.starts_with(';') {
-        rest = skip_comments(rest.split_once('\n').map_or("", |(_, rest)| rest));
+        rest = rest.split_once('\n').map_or("", |(_, rest)| rest).trim_start();
     }
     rest
 }
 
-/// Distinguishes the two JSON formats: Jepsen's events have `process` and `value` fields, and
-/// native events have `client`.
-fn kind_of_json(text: &str) -> Format {
-    let is_native = match Values::new(text, ELEMENTS_MAX).next::<Fields>() {
-        Some(Ok((_, map))) => {
-            map.has(Name::Client)
-                && !jepsen::is_operation(&map)
-                && ![Name::Process, Name::Value, Name::Index].into_iter().any(|name| map.has(name))
-        }
-        _ => {
-            let start: String = text.chars().take(400).collect();
-            start.contains("\"client\"") && !start.contains("\"process\"")
-        }
-    };
+/// Distinguishes the two JSON formats: only native events have `i` and `client`.
+fn kind_of_json(text: &str, elements_max: usize) -> Format {
+    let is_native = first_map(text, Syntax::Json, elements_max).is_some_and(|map| {
+        map.has(&["i"]) && map.has(&["client"]) && !map.has(&["process", "value"])
+    });
     if is_native { Format::Jsonl } else { Format::Json }
 }
 
@@ -164,7 +158,7 @@ pub(super) fn model(format: Format, events: &[Event]) -> Result<ModelName, Histo
 
     if only(&["add", "remove", "contains", "read"]) {
         let may_be_counter = only(&["add", "read"]) && adds_numbers(events);
-        return match results(events, "read").next() {
+        return match results(events, "read").find(|result| **result != Datum::Nil) {
             Some(Datum::List(_)) => Ok(ModelName::Set),
             _ if uses("remove") || uses("contains") || !may_be_counter => Ok(ModelName::Set),
             Some(Datum::Int(_)) => Ok(ModelName::Counter),

@@ -1,6 +1,8 @@
 //! Distinguishes the histories in a directory from aborted runs and from unrelated files.
 
-use super::{FileOptions, ReadOptions, file::File, jepsen_log, limits::Meter, recognise, text};
+use super::{
+    FileOptions, ReadOptions, file::File, jepsen_log, limits::Meter, order::Order, recognise, text,
+};
 use crate::history::HistoryError;
 
 /// Pieces of text, in lowercase, that even a malformed history is likely to contain.
@@ -45,7 +47,7 @@ pub fn survey(content: &[u8], options: &FileOptions) -> Content {
         return Content::Operations;
     }
 
-    match File::read(content, options, ReadOptions::default().interpretation(), &mut || false) {
+    match File::read(content, options, &ReadOptions::default(), Order::Lines, &mut || false) {
         Ok(file) if file.events.is_empty() => Content::NoOperations,
         Err(HistoryError::Empty) => Content::NoOperations,
         Ok(_) | Err(HistoryError::Limit { .. }) => Content::Operations,

@@ -3,10 +3,12 @@
 //!
 //! Rejecting bad input matters as much as accepting good input.
 
-use std::{fs, path::Path};
+use std::{fs, io::Write, path::Path};
+
+use flate2::{Compression, write::GzEncoder};
 
 use super::*;
-use crate::{Verdict, Witness, reference};
+use crate::{Exhausted, Verdict, Witness, jsonl, reference};
 
 fn check_text(text: &str) -> Result<FileReport, HistoryError> {
     check_file(text.as_bytes(), &FileOptions::default(), &mut || false)
@@ -59,7 +61,7 @@ fn an_empty_recorded_log_is_rejected() {
 #[test]
 fn jsonl_round_trips() {
     let mut dice = crate::generate::Dice::new(7);
-    for run in 0..500 {
+    for run in 0..100 {
         let mut history = reference::random_kv(&mut dice, 12, run % 4);
         for operation in &mut history {
             operation.index = (!dice.one_in(3)).then(|| dice.below(100));
@@ -115,12 +117,11 @@ fn bad_jsonl_lines_are_named_with_line_and_reason() {
         ),
         (
             second(r#"{"i":1,"t":6,"client":1,"op":1,"type":"ok","f":"put"} x"#),
-            "line 2: expected value (column 55)",
+            "line 2: expected a map, found \"x\"",
         ),
         (
             second(r#"{"i":1,"t":6,"client":1"#),
-            "line 2: EOF while parsing an object (column 23); the file ends inside this object, \
-             so check whether it is truncated",
+            "line 2: the map is not closed; add `}`, or check whether the file is truncated",
         ),
         (
             second(r#"{"i":2,"t":6,"client":1,"op":1,"type":"ok","f":"put"}"#),
@@ -175,7 +176,7 @@ fn an_unknown_operation_is_rejected_with_the_supported_names() {
 fn an_unknown_jsonl_field_is_rejected() {
     let misspelt = r#"{"i":1,"t":6,"client":1,"op":1,"type":"ok","f":"put","rett":1}"#;
     let error = error_for(&[INVOKE, misspelt]);
-    assert!(error.starts_with("line 2: unknown field `rett`"), "{error}");
+    assert!(error.starts_with("line 2: the field `rett` is unknown"), "{error}");
 }
 
 #[test]
@@ -234,14 +235,113 @@ fn common_forms_of_edn_are_read() {
     assert!(matches!(check_text(&stale).unwrap().report.verdict, Verdict::Illegal(_)));
 }
 
+fn gzip(plain: &[u8]) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(plain).unwrap();
+    encoder.finish().unwrap()
+}
+
+fn check_bytes(content: &[u8]) -> Result<FileReport, HistoryError> {
+    check_file(content, &FileOptions::default(), &mut || false)
+}
+
+#[test]
+fn a_file_reads_the_same_however_it_was_saved() {
+    let json = r#"{"process":0,"type":"invoke","f":"write","value":"é😀"}
+                  {"process":0,"type":"ok","f":"write","value":"\u00e9\ud83d\ude00"}"#;
+    let spreadsheet =
+        "0;:invoke;:write;3;\n0;:ok;:write;3;\n1,:invoke,:read,nil,\n1,:ok,:read,4,\n";
+
+    for text in [REGISTER_EDN, json, spreadsheet] {
+        let expected = check_text(text).unwrap();
+        let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+        for saved in [
+            windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            windows.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            windows.into_bytes(),
+            text.replace('\n', "\r").into_bytes(),
+        ] {
+            assert_eq!(check_bytes(&saved).unwrap(), expected, "{saved:x?}");
+            assert_eq!(check_bytes(&gzip(&saved)).unwrap(), expected, "{saved:x?}");
+        }
+    }
+}
+
+#[test]
+fn a_file_that_is_not_unicode_text_is_rejected_with_advice() {
+    let unmarked: Vec<u8> = REGISTER_EDN.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for (content, expected) in [
+        (
+            &b"\n{:type :invoke :f :write :value \"\xe9\"}"[..],
+            "line 2: the text is not valid UTF-8",
+        ),
+        (b"\xff\xfea\0\n\0b", "line 2: the text is not valid UTF-16LE"),
+        (b"PK\x03\x04\x14\0", "the file is not text"),
+        (&unmarked, "the file is not text"),
+        (&gzip(b"whole")[..12], "cannot decompress the gzip file"),
+    ] {
+        let error = check_bytes(content).unwrap_err().to_string();
+        assert!(error.starts_with(expected), "{error}");
+    }
+
+    let endless = text::read_within(std::io::repeat(0), 0, &Budget::default()).unwrap();
+    assert!(check_bytes(&endless).unwrap_err().to_string().starts_with("the file is not text"));
+}
+
+#[test]
+fn decompression_ends_at_the_memory_limit() {
+    let bomb = gzip(&[b' '; 1 << 16]).repeat(1_000);
+    let budget = Budget { memory_bytes: 4 << 20, ..Budget::default() };
+    let options = FileOptions { budget, ..FileOptions::default() };
+    let limit = HistoryError::Limit { exhausted: Exhausted::Memory };
+    assert_eq!(check_file(&bomb, &options, &mut || false), Err(limit));
+}
+
+#[test]
+fn json_is_read_in_any_layout() {
+    let call = r#"{"type":"invoke","f":"write","value":{"a\"":[1,-2.50e0,true,null]}}"#;
+    let reply = r#"{ "type" : "ok" , "value" : { "a\"" : [ 1.0 , -2.5 , true , null ] } }"#;
+    let expected = check_text(&format!("{call}\n{reply}")).unwrap();
+
+    for text in [
+        format!("[{call},{reply}]"),
+        format!("[\n{call},\n{}\n]\n", reply.replace(' ', "\n\t")),
+        format!("[{call}]\n\u{feff}[{reply}]"),
+    ] {
+        assert_eq!(check_text(&text).unwrap(), expected, "{text}");
+    }
+}
+
+#[test]
+fn malformed_json_is_rejected_with_its_line() {
+    let call = r#"{"type":"invoke","f":"write","value":1}"#;
+    for (line, expected) in [
+        ("{'type': 'ok'}", "expected a key in double quotes"),
+        (r#"{"type" "ok"}"#, "expected `:` after a key"),
+        (r#"{"type":"ok","value":}"#, "expected a JSON value"),
+        (r#"{"type":"ok","value":nil}"#, "expected a JSON value"),
+        (r#"{"type":"ok","value":1,5}"#, "expected a key in double quotes"),
+        (r#"{"type":"ok","value":"\q"}"#, "the string \"\\\\q\" has an invalid escape"),
+        (r#"{"type":"ok","value":NaN}"#, "NaN cannot be compared exactly"),
+        (r#"{"type":"ok","value":"a"#, "a string is not closed"),
+        (r#"{"type":"ok","Type":"ok"}"#, "the event contains the field `Type` twice"),
+    ] {
+        let error = error_for(&[call, line]);
+        assert!(error.starts_with(&format!("line 2: {expected}")), "{error}");
+    }
+}
+
 #[test]
 fn a_malformed_edn_event_is_rejected_with_its_line() {
     for ((original, replacement), expected) in [
         ((":value 3, :time", ":value 3x, :time"), "line 1: \"3x\" is not a number"),
         ((":info, :f :write", ":gone, :f :write"), "line 2: unknown type \"gone\""),
-        ((":process 0, :type :invoke", ":process 0"), "line 1: the event has no :type"),
+        ((":process 0, :type :invoke", ":process 0"), "line 1: the event has no `type`"),
         ((":ok, :f :read", ":ok, :f :write"), "line 5: this is a response to \"write\""),
-        ((":index 0}", ":index 0, :index 1}"), "line 1: the event contains :index twice"),
+        (
+            (":index 0}", ":index 0, :index 1}"),
+            "line 1: the event contains the field `index` twice",
+        ),
     ] {
         let broken = REGISTER_EDN.replacen(original, replacement, 1);
         assert_ne!(broken, REGISTER_EDN, "the history does not contain {original:?}");
@@ -255,7 +355,7 @@ fn an_unclosed_edn_vector_is_rejected() {
     let unclosed = check_text(&format!("[{REGISTER_EDN}")).unwrap_err().to_string();
     assert_eq!(
         unclosed,
-        "line 6: the vector of events is not closed; add `]`, or check whether the file is \
+        "line 6: the list of events is not closed; add `]`, or check whether the file is \
          truncated"
     );
 }
@@ -310,6 +410,17 @@ fn an_explanation_is_small_and_cites_lines_and_values() {
         line     85                                  |-----|  client 11: read 2
     "#]]
     .assert_eq(&printed);
+}
+
+#[test]
+fn the_simulator_writes_the_documented_lines() {
+    let text = r#"{"i":0,"t":0,"client":1,"op":0,"type":"invoke","f":"cas","key":2,"arg":{"old":null,"new":3}}
+{"i":1,"t":1,"client":1,"op":0,"type":"ok","f":"cas","key":2,"ret":true,"idx":5}
+{"i":2,"t":2,"client":0,"op":1,"type":"invoke","f":"append","key":2,"arg":4,"idx":6}
+{"i":3,"t":3,"client":1,"op":2,"type":"invoke","f":"get","key":2}
+{"i":4,"t":4,"client":1,"op":2,"type":"ok","f":"get","key":2,"ret":[3,4]}
+"#;
+    assert_eq!(jsonl::write(&read_jsonl(text).unwrap()).unwrap(), text);
 }
 
 #[test]

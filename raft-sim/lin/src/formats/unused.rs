@@ -6,16 +6,16 @@
 use std::collections::BTreeMap;
 
 use super::{
-    classify::{is_acknowledgement, is_query, is_zero},
+    ReadOptions,
+    classify::{is_acknowledgement, is_acknowledgement_text, is_query, is_zero},
     codec::format_value,
     datum::Datum,
     events::{Event, Kind},
 };
 use crate::history::HistoryError;
 
-/// The error for a delete that reports that it removed nothing.
-pub(super) const EMPTY_DELETE: &str = "the model cannot check a delete that returns false; record it \
-    as a read of nil if the key was absent, or as `fail` if it was rejected";
+/// The name under which `--ignore-field` ignores the results of deletes.
+const DELETE_RESULT: &str = "delete-result";
 
 const TRANSFER_FIELDS: [&str; 3] = ["from", "to", "amount"];
 
@@ -25,7 +25,7 @@ const TRANSFER_FIELDS: [&str; 3] = ["from", "to", "amount"];
 pub struct Unused {
     /// The parts that are assumed or declared not to matter, such as "3 nemesis events".
     pub ignored: Vec<String>,
-    /// Sentences about the parts that the user should look at, such as a misspelt field.
+    /// Sentences about the parts that the user should look at, such as times that decrease.
     pub warnings: Vec<String>,
 }
 
@@ -38,18 +38,21 @@ impl Unused {
     }
 }
 
-/// Examines the arguments and results that the models have no place for, and removes the arguments
-/// of reads if `shares_value_field` is set.
+/// Examines the arguments and results that the models have no place for, and removes the results
+/// of deletes. Also removes the arguments of reads if `shares_value_field` is set.
 ///
 /// # Errors
 /// Returns an error for the first one that changes what its operation means.
 pub(super) fn examine_values(
     events: &mut [Event],
     shares_value_field: bool,
+    read: &ReadOptions,
     unused: &mut Unused,
 ) -> Result<(), HistoryError> {
     let has_keys = events.iter().any(|event| event.key != Datum::Nil);
-    let mut check = ValueCheck { has_keys, shares_value_field, ..ValueCheck::default() };
+    let ignores_deletes = read.ignores(DELETE_RESULT);
+    let mut check =
+        ValueCheck { has_keys, shares_value_field, ignores_deletes, ..ValueCheck::default() };
 
     for event in events {
         let result = match event.kind {
@@ -70,6 +73,7 @@ pub(super) fn examine_values(
 struct ValueCheck {
     has_keys: bool,
     shares_value_field: bool,
+    ignores_deletes: bool,
     /// By client, the argument with which the result of the pending operation must be compared.
     arguments: BTreeMap<u64, Datum>,
     /// The first line to which each warning applies.
@@ -111,6 +115,7 @@ impl ValueCheck {
                     ));
                 }
                 self.warn(event, "the argument of a delete is ignored");
+                self.arguments.insert(event.client, event.arg.clone());
             }
             "transfer" => {
                 if entries > TRANSFER_FIELDS.len() {
@@ -126,7 +131,7 @@ impl ValueCheck {
         Ok(())
     }
 
-    fn completion(&mut self, event: &Event) -> Result<(), String> {
+    fn completion(&mut self, event: &mut Event) -> Result<(), String> {
         let argument = self.arguments.remove(&event.client);
         if event.kind != Kind::Ok {
             return Ok(());
@@ -139,9 +144,16 @@ impl ValueCheck {
         };
 
         match &event.f[..] {
-            "delete" if *result == Datum::Bool(false) => return Err(EMPTY_DELETE.into()),
             "delete" if *result != Datum::Nil => {
-                self.warn(event, "the result of a delete is not checked");
+                let is_echo = argument.as_ref() == Some(result);
+                if !is_echo && !is_acknowledgement_text(result) && !self.ignores_deletes {
+                    return Err(format!(
+                        "this delete returns {}, which the model cannot check; pass \
+                         --ignore-field {DELETE_RESULT} if such results do not matter",
+                        format_value(result)
+                    ));
+                }
+                event.ret = Datum::Nil;
             }
             "transfer" if !is_plain && argument.as_ref().is_some_and(differs) => {
                 return Err(format!(

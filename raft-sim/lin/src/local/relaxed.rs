@@ -207,6 +207,7 @@ fn explore<C, R>(
     Some(false)
 }
 
+#[cfg(feature = "formats")]
 #[test]
 fn states_that_grow_without_bound_are_charged_by_their_size() {
     use crate::models::queue::{self, Queue};

@@ -1,4 +1,4 @@
-//! The built-in models.
+//! The built-in models. All but `kv` need the feature `formats`.
 //!
 //! | file | contents |
 //! | --- | --- |
@@ -16,16 +16,26 @@
 //! | `bounds.rs` | the bounds on a counter or a balance between two reads |
 //! | `cells.rs` | the state space for the transaction models |
 
+#[cfg(feature = "formats")]
 pub mod bank;
+#[cfg(feature = "formats")]
 mod bounds;
+#[cfg(feature = "formats")]
 mod cells;
+#[cfg(feature = "formats")]
 pub mod counter;
 mod helpers;
 pub mod kv;
+#[cfg(feature = "formats")]
 pub mod lock;
+#[cfg(feature = "formats")]
 pub mod queue;
+#[cfg(feature = "formats")]
 pub mod rw_register;
+#[cfg(feature = "formats")]
 pub mod set;
+#[cfg(feature = "formats")]
 pub mod strings;
 mod tree;
+#[cfg(feature = "formats")]
 pub mod txn;

@@ -95,6 +95,7 @@ const fn digit(group: usize, level: u32) -> usize {
     group / FANOUT.pow(level) % FANOUT
 }
 
+#[cfg(feature = "formats")]
 #[test]
 fn sets_count_and_compare_like_plain_ones() {
     for groups in [1, 8, 9, 70, 600] {

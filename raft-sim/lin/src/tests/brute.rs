@@ -13,9 +13,7 @@ use crate::{
     reference::{self, Subject, Tally, campaign},
 };
 
-#[test]
-fn random_small_histories_of_every_model_agree_with_brute_force() {
-    let runs = 8_000;
+fn random_small_histories_of_every_model_agree_with_brute_force(runs: u64) {
     let mut all = Tally::default();
     for (seed, subject) in Subject::ALL.into_iter().enumerate() {
         let tally = campaign(subject, seed as u64, runs).unwrap_or_else(|disagreement| {
@@ -33,6 +31,7 @@ fn random_small_histories_of_every_model_agree_with_brute_force() {
     assert!(all.illegal * 100 >= all.histories * 30, "{all:?}");
     assert!(all.unknown * 100 >= all.histories * 20, "{all:?}");
 }
+short_and_long!(random_small_histories_of_every_model_agree_with_brute_force, 8_000);
 
 /// Returns an operation with its own client and an unknown outcome.
 fn pending(id: u64, invoked: u64, call: Call) -> Operation {
@@ -163,6 +162,7 @@ fn a_short_search_ends_before_it_polls_the_stop_callback() {
 }
 
 #[test]
+#[ignore = "a long campaign, which .ci/nightly/checker runs"]
 fn every_small_register_history_agrees_with_brute_force() {
     let tally = reference::every_register_history(4)
         .unwrap_or_else(|disagreement| panic!("{disagreement}"));

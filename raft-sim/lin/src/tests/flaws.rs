@@ -186,6 +186,7 @@ fn disagreements(flaw: Flaw, runs: u64) -> u64 {
 /// The flaws are modelled on Knossos issues 6 and 10, etcd issue 14890, Elasticsearch issue 101357
 /// and Porcupine issue 35.
 #[test]
+#[ignore = "a long campaign, which .ci/nightly/checker runs"]
 fn planted_mistakes_are_noticed_by_the_comparison() {
     assert_eq!(disagreements(Flaw::None, 20_000), 0);
     for flaw in FLAWS {

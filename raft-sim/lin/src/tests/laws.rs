@@ -101,13 +101,12 @@ fn more_than_64_operations_may_be_concurrent() {
 }
 
 /// The register algorithm and the search agree on histories that are too long for brute force.
-#[test]
-fn sorting_and_searching_agree() {
+fn sorting_and_searching_agree(rounds: u64) {
     let mut dice = Dice::new(23);
     let mut legal = 0;
     let mut illegal = 0;
 
-    for round in 0..3_000 {
+    for round in 0..rounds {
         let shape = Shape { clients: 4, ..shape(40, Calls::Register) };
         let mut history = linearizable(round, &shape);
         let (_, mutate) = MUTATIONS[dice.below(4) as usize];
@@ -134,18 +133,18 @@ fn sorting_and_searching_agree() {
         if sorted { legal += 1 } else { illegal += 1 }
     }
 
-    assert!(legal > 500 && illegal > 500, "{legal} {illegal}");
+    assert!(legal > rounds / 6 && illegal > rounds / 6, "{legal} {illegal}");
 }
+short_and_long!(sorting_and_searching_agree, 3_000);
 
 /// The core of an explanation is not linearizable by itself, and no read can be removed from it.
 /// Writes that were added afterwards to show the state are not part of the conflict.
-#[test]
-fn explanations_are_illegal_and_minimal() {
+fn explanations_are_illegal_and_minimal(rounds: u64) {
     let mut dice = Dice::new(29);
     let mut explained = 0;
     let mut largest = 0;
 
-    for round in 0..1_500 {
+    for round in 0..rounds {
         let history = reference::random_kv(&mut dice, 10, round % 4);
         let report = check(&history, &Budget::default()).unwrap();
         let Verdict::Illegal(illegal) = report.verdict else { continue };
@@ -170,12 +169,12 @@ fn explanations_are_illegal_and_minimal() {
         largest = largest.max(core.len());
     }
 
-    assert!(explained > 300 && largest < 9, "{explained} {largest}");
+    assert!(explained > rounds / 5 && largest < 9, "{explained} {largest}");
 }
+short_and_long!(explanations_are_illegal_and_minimal, 1_500);
 
 /// The order reported with a violation is the longest valid one.
-#[test]
-fn the_reported_order_is_the_longest() {
+fn the_reported_order_is_the_longest(rounds: u64) {
     fn longest(part: &[Operation], placed: &mut [bool], state: &Option<Vec<u64>>) -> usize {
         let mut most = 0;
         for next in 0..part.len() {
@@ -198,7 +197,7 @@ fn the_reported_order_is_the_longest() {
 
     let mut dice = Dice::new(37);
     let mut compared = 0;
-    for round in 0..2_500 {
+    for round in 0..rounds {
         let history = reference::random_kv(&mut dice, 6, round % 4);
         let report = check(&history, &Budget::default()).unwrap();
         let Verdict::Illegal(illegal) = &report.verdict else { continue };
@@ -212,12 +211,14 @@ fn the_reported_order_is_the_longest() {
         assert_eq!(history.iter().filter(is_reported).count(), most, "{illegal:?} {history:#?}");
         compared += 1;
     }
-    assert!(compared > 300, "{compared}");
+    assert!(compared > rounds * 3 / 25, "{compared}");
 }
+short_and_long!(the_reported_order_is_the_longest, 2_500);
 
 /// For a long history, the reported order is at least valid: it passes verification as a claimed
 /// log order.
 #[test]
+#[ignore = "a long history, which .ci/nightly/checker checks"]
 fn the_reported_order_of_a_long_history_is_valid() {
     for (number, calls) in CALLS.into_iter().enumerate() {
         let shape = Shape { values: Some(40), unknown_one_in: None, ..shape(8_000, calls) };
@@ -326,11 +327,10 @@ fn positions(history: &[Operation], keep: impl Fn(&Operation) -> bool) -> Vec<us
     (0..history.len()).filter(|&position| keep(&history[position])).collect()
 }
 
-#[test]
-fn every_kind_of_corruption_is_detected() {
+fn every_kind_of_corruption_is_detected(rounds: u64) {
     let mut killed = BTreeMap::new();
     let mut dice = Dice::new(5);
-    for round in 0..3_000 {
+    for round in 0..rounds {
         for (name, mutate) in MUTATIONS {
             let calls = CALLS[round as usize % 4];
             let values = (round % 3 == 0).then_some(3);
@@ -350,9 +350,10 @@ fn every_kind_of_corruption_is_detected() {
     }
 
     for (name, _) in MUTATIONS {
-        assert!(killed[name] > 20, "{name}: {killed:?}");
+        assert!(killed[name] > rounds / 150, "{name}: {killed:?}");
     }
 }
+short_and_long!(every_kind_of_corruption_is_detected, 3_000);
 
 #[test]
 fn one_wrong_answer_deep_inside_a_long_history_is_found() {
@@ -370,6 +371,7 @@ fn one_wrong_answer_deep_inside_a_long_history_is_found() {
 /// a value that was overwritten long before or never written. The verdict may be `Unknown` but must
 /// not be `Ok`.
 #[test]
+#[ignore = "a long campaign, which .ci/nightly/checker runs"]
 fn one_stale_read_among_many_unknown_outcomes_is_never_ok() {
     let budget = Budget { configurations: 300_000, ..Budget::default() };
     let mut found = 0;
@@ -397,10 +399,9 @@ fn one_stale_read_among_many_unknown_outcomes_is_never_ok() {
     assert!(found >= 3, "{found}");
 }
 
-#[test]
-fn irrelevant_changes_preserve_the_verdict() {
+fn irrelevant_changes_preserve_the_verdict(rounds: u64) {
     let mut dice = Dice::new(11);
-    for round in 0..4_000 {
+    for round in 0..rounds {
         let history = reference::random_kv(&mut dice, 9, round % 4);
         let ok = is_ok(&history);
 
@@ -437,6 +438,7 @@ fn irrelevant_changes_preserve_the_verdict() {
         }
     }
 }
+short_and_long!(irrelevant_changes_preserve_the_verdict, 4_000);
 
 /// Weakens the constraints of a linearizable `history` in several ways, and checks each result.
 fn assert_relaxations_stay_linearizable(history: &[Operation], dice: &mut Dice) {
@@ -501,13 +503,12 @@ fn rename(operation: &mut Operation, token: impl Fn(u64) -> u64, to: u32) {
 
 /// Incorrect index hints never change the verdict, whether they give a wrong order, give the right
 /// order for wrong replies, are duplicated or are missing.
-#[test]
-fn wrong_index_hints_change_no_verdict() {
+fn wrong_index_hints_change_no_verdict(rounds: u64) {
     let mut dice = Dice::new(13);
     let mut verified = 0;
     let mut refuted = BTreeSet::new();
 
-    for round in 0..40_000 {
+    for round in 0..rounds {
         let mut history = if round % 2 == 0 {
             reference::random_kv(&mut dice, 6, round % 4)
         } else {
@@ -546,6 +547,7 @@ fn wrong_index_hints_change_no_verdict() {
         }
     }
 
-    assert!(verified > 1_000, "{verified}");
+    assert!(verified > rounds / 40, "{verified}");
     assert_eq!(refuted.len(), 4, "{refuted:?}");
 }
+short_and_long!(wrong_index_hints_change_no_verdict, 40_000);

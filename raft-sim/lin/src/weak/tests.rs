@@ -8,6 +8,7 @@ use crate::{
     generate::Dice,
     models::kv::{Call, Kv, Reply},
     reference,
+    tests::short_and_long,
 };
 
 /// Generates a random history of reads and uniquely valued writes, with up to three clients and two
@@ -82,14 +83,13 @@ fn sequential(history: &[Operation]) -> bool {
     rest(history, &mut vec![false; history.len()], &mut [None, None])
 }
 
-#[test]
-fn sequential_consistency_agrees_with_trying_every_order() {
+fn sequential_consistency_agrees_with_trying_every_order(rounds: u64) {
     let mut dice = Dice::new(41);
     let mut legal = 0;
     let mut illegal = 0;
     let mut weaker = 0;
 
-    for round in 0..20_000 {
+    for round in 0..rounds {
         let history = if round % 2 == 0 {
             random_history(&mut dice)
         } else {
@@ -111,8 +111,10 @@ fn sequential_consistency_agrees_with_trying_every_order() {
         if expected { legal += 1 } else { illegal += 1 }
     }
 
-    assert!(legal > 2_000 && illegal > 2_000 && weaker > 500, "{legal} {illegal} {weaker}");
+    assert!(legal > rounds / 10 && illegal > rounds / 10, "{legal} {illegal}");
+    assert!(weaker > rounds / 40, "{weaker}");
 }
+short_and_long!(sequential_consistency_agrees_with_trying_every_order, 20_000);
 
 /// Decides the session guarantees from their definition, by trying orders of all writes. The
 /// smallest set of writes visible to each read is computed as a fixed point.
@@ -223,11 +225,10 @@ fn any_permutation(mut items: Vec<usize>, fits: &impl Fn(&[usize]) -> bool) -> b
     permute(&mut items, 0, fits)
 }
 
-#[test]
-fn session_guarantees_agree_with_their_definition() {
+fn session_guarantees_agree_with_their_definition(rounds: u64) {
     let mut dice = Dice::new(43);
     let mut violated = [0_u64; 7];
-    for _ in 0..6_000 {
+    for _ in 0..rounds {
         let history = random_history(&mut dice);
         for (number, &level) in Level::ALL.iter().enumerate().skip(2) {
             let only = Guarantees::default();
@@ -251,8 +252,10 @@ fn session_guarantees_agree_with_their_definition() {
     }
 
     println!("{violated:?}");
-    assert!(violated[2..].iter().all(|&count| (600..5_400).contains(&count)), "{violated:?}");
+    let expected = rounds / 10..rounds * 9 / 10;
+    assert!(violated[2..].iter().all(|count| expected.contains(count)), "{violated:?}");
 }
+short_and_long!(session_guarantees_agree_with_their_definition, 6_000);
 
 /// Each level rejects its textbook anomaly, as do stronger levels, while weaker levels accept it.
 #[test]

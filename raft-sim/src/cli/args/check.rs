@@ -37,6 +37,10 @@ pub struct CheckArgs {
     /// repeated.
     #[arg(long, env = "RAFT_SIM_IGNORE_FIELD", value_name = "NAME", value_delimiter = ',')]
     pub ignore_field: Vec<String>,
+    /// State what an ambiguous part of the file means: missing-value-is-nil, missing-ok-is-true,
+    /// missing-ok-is-false, read-error-is-absent or read-error-is-unknown. The flag can be repeated.
+    #[arg(long, env = "RAFT_SIM_ASSUME", value_name = "NAME", value_delimiter = ',')]
+    pub assume: Vec<String>,
     /// Consistency model to check: linearizable, or a weaker one such as sequential or session.
     #[arg(long, env = "RAFT_SIM_LEVEL", value_name = "NAME", default_value = "linearizable")]
     pub level: String,
@@ -48,10 +52,11 @@ pub struct CheckArgs {
     /// reached. For long histories the default limit grows to 200 states per operation.
     #[arg(long, env = "RAFT_SIM_CONFIGURATIONS", value_name = "N", default_value_t = 5_000_000)]
     pub configurations: u64,
-    /// Memory limit in MiB for reading a file, and for the search of each key. The verdict is
-    /// "unknown" if the limit is reached. For large files the default limit for reading grows.
-    #[arg(long, env = "RAFT_SIM_MEMORY", value_name = "MIB", default_value_t = 512)]
-    pub memory: u64,
+    /// Memory limit for reading a file, and for the search of each key, such as 8GiB. A number
+    /// without a unit counts MiB. The verdict is "unknown" if the limit is reached. For large files
+    /// the default limit for reading grows.
+    #[arg(long, env = "RAFT_SIM_MEMORY", value_name = "SIZE", default_value = "512MiB")]
+    pub memory: String,
     /// Print a small set of operations that demonstrates the violation, and the reason why they
     /// cannot be ordered.
     #[arg(long, env = "RAFT_SIM_EXPLAIN", value_parser = FalseyValueParser::new())]

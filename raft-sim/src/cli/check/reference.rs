@@ -24,7 +24,7 @@ use crate::{
         progress::{Progress, Stopwatch, seconds},
         resolve,
     },
-    lin::twin::{Disagreement, Subject, Tally, campaign, every_register_history},
+    lin::reference::{Disagreement, Subject, Tally, campaign, every_register_history},
     report::json::decimal,
 };
 

@@ -11,7 +11,7 @@ use crate::{
         trial::{Cause, Failure},
         watched,
     },
-    lin::formats::jsonl,
+    lin::jsonl,
     outcome::{RunOptions, RunOutcome, Verdict},
     random::token::SeedToken,
     schedule::Schedule,

@@ -11,7 +11,7 @@ use crate::models::bank::{self, Accounts, Balances, Bank, Call, Reply};
 /// A codec for the bank model. It accepts `transfer` with an argument such as
 /// `{:from 1, :to 2, :amount 5}`, and `read`, which returns all balances.
 #[derive(Debug, Default)]
-pub struct BankCodec {
+pub(in crate::formats) struct BankCodec {
     keys: Tokens,
     accounts: Tokens,
 }

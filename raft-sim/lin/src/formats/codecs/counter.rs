@@ -17,7 +17,7 @@ use crate::{
 /// The result of an `add` is the new sum in the simulator's format, and a repetition of the
 /// argument in other formats.
 #[derive(Debug, Default)]
-pub struct CounterCodec {
+pub(in crate::formats) struct CounterCodec {
     keys: Tokens,
     adds_answer: bool,
 }
@@ -25,8 +25,7 @@ pub struct CounterCodec {
 impl CounterCodec {
     /// Creates a codec. If `adds_answer` is set, the result of an `add` is the new sum rather than
     /// a repetition of its argument.
-    #[must_use]
-    pub fn new(adds_answer: bool) -> Self {
+    pub(in crate::formats) fn new(adds_answer: bool) -> Self {
         Self { keys: Tokens::default(), adds_answer }
     }
 }
@@ -53,6 +52,8 @@ impl Codec for CounterCodec {
     fn reply(&mut self, call: &counter::Call, ret: &Datum) -> Result<counter::Reply, String> {
         match (call, ret) {
             (counter::Call::Read { .. }, Datum::Int(sum)) => Ok(counter::Reply::Sum(*sum)),
+            // A counter that is stored under a key is absent until the first addition.
+            (counter::Call::Read { .. }, Datum::Nil) => Ok(counter::Reply::Sum(0)),
             (counter::Call::Read { .. }, other) => Err(wrong_kind("the result", "a number", other)),
             (counter::Call::Add { .. }, Datum::Int(sum)) if self.adds_answer => {
                 Ok(counter::Reply::Sum(*sum))

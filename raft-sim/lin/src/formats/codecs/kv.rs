@@ -15,7 +15,7 @@ use crate::{
 /// A codec for the simulator's key-value operations: `get`, `put`, `delete`, `cas` and `append`.
 /// `docs/reference/files.md` specifies the format.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct KvCodec;
+pub(in crate::formats) struct KvCodec;
 
 impl Codec for KvCodec {
     type Model = Kv;

@@ -17,7 +17,7 @@ use crate::{
 /// A codec for the list-append model. It accepts `txn` with a list of `[:append key value]` and
 /// `[:r key nil]` steps. The reply is the same list with the results of the reads filled in.
 #[derive(Debug, Default)]
-pub struct ListAppendCodec {
+pub(in crate::formats) struct ListAppendCodec {
     keys: Tokens,
     values: Tokens,
     /// The tokens of the lists that the history uses.

@@ -84,7 +84,7 @@ impl Codec for ListsCodec {
             (&Call::Put { value, .. } | &Call::Append { value, .. }, ret) => {
                 *ret == Datum::Nil || self.tokens.number(ret) == value
             }
-            (Call::Delete { .. }, _) => true,
+            (Call::Delete { .. }, ret) => *ret == Datum::Nil,
         };
 
         match call {

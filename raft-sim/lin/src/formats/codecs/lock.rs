@@ -15,7 +15,7 @@ use crate::{
 /// A codec for the lock model. It accepts `acquire` and `release` with an optional owner. A result
 /// of `false` means that the request was rejected, and nil or `true` means success.
 #[derive(Debug, Default)]
-pub struct LockCodec {
+pub(in crate::formats) struct LockCodec {
     keys: Tokens,
     owners: Tokens,
 }

@@ -17,7 +17,7 @@ use crate::{
 /// A codec for the queue model. It accepts `enqueue` with a value, and `dequeue`, which returns a
 /// value or nil if the queue was empty.
 #[derive(Debug, Default)]
-pub struct QueueCodec {
+pub(in crate::formats) struct QueueCodec {
     keys: Tokens,
     values: Tokens,
 }

@@ -21,7 +21,7 @@ use crate::{
 /// Keys and values are mapped to numbers for the key-value model, in which a register is a key that
 /// holds a single value.
 #[derive(Debug)]
-pub struct RegisterCodec {
+pub(in crate::formats) struct RegisterCodec {
     cas: bool,
     cas_failure_is_answer: bool,
     tokens: Tokens,
@@ -36,8 +36,7 @@ impl RegisterCodec {
     ///
     /// If `cas_failure_is_answer` is set, a failed compare-and-set means that the value differed,
     /// as in `jepsen.log`. Otherwise it only means that the operation had no effect.
-    #[must_use]
-    pub fn new(cas: bool, cas_failure_is_answer: bool) -> Self {
+    pub(in crate::formats) fn new(cas: bool, cas_failure_is_answer: bool) -> Self {
         Self {
             cas,
             cas_failure_is_answer,
@@ -103,7 +102,7 @@ impl Codec for RegisterCodec {
             }
             // The simulator's format reports whether the swap took effect.
             (Call::Cas { .. }, &Datum::Bool(ok)) => return Ok(Reply::Swapped { ok }),
-            (_, Datum::Nil) | (Call::Delete { .. }, _) => true,
+            (_, Datum::Nil) => true,
             (&Call::Put { value, .. }, ret) => self.token(ret) == value,
             (&Call::Cas { old, new, .. }, Datum::List(pair)) if pair.len() == 2 => {
                 self.optional_token(&pair[0]) == old && self.optional_token(&pair[1]) == Some(new)
@@ -113,7 +112,7 @@ impl Codec for RegisterCodec {
                 self.optional_token(&field("old")) == old
                     && self.optional_token(&field("new")) == Some(new)
             }
-            (Call::Cas { .. } | Call::Append { .. }, _) => false,
+            (Call::Cas { .. } | Call::Append { .. } | Call::Delete { .. }, _) => false,
         };
         if !is_echo {
             return Err(mismatch(ret));

@@ -17,7 +17,7 @@ use crate::{
 /// A codec for the `rw-register` model. It accepts `txn` with a list of `[:w key value]` and
 /// `[:r key nil]` steps. The reply is the same list with the results of the reads filled in.
 #[derive(Debug, Default)]
-pub struct RwRegisterCodec {
+pub(in crate::formats) struct RwRegisterCodec {
     keys: Tokens,
     values: Tokens,
     /// The tokens of the registers that the history uses.

@@ -14,7 +14,7 @@ use crate::models::set::{self, Set};
 /// A codec for the set model. It accepts `add`, `remove` and `contains` with an element, and
 /// `read`.
 #[derive(Debug, Default)]
-pub struct SetCodec {
+pub(in crate::formats) struct SetCodec {
     keys: Tokens,
     elements: Tokens,
     repeats: bool,
@@ -23,8 +23,7 @@ pub struct SetCodec {
 impl SetCodec {
     /// Creates a codec. If `repeats` is set, the result of an `add` or `remove` may repeat its
     /// argument. Such a result is then not read as a boolean that reports a change.
-    #[must_use]
-    pub fn new(repeats: bool) -> Self {
+    pub(in crate::formats) fn new(repeats: bool) -> Self {
         Self { repeats, ..Self::default() }
     }
 

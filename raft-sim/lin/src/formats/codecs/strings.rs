@@ -11,7 +11,7 @@ use crate::{model::Model, models::strings};
 
 /// A codec for string values that start empty. It accepts `get`, `put` and `append`.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct StringsCodec;
+pub(in crate::formats) struct StringsCodec;
 
 impl Codec for StringsCodec {
     type Model = strings::Strings;
