@@ -1,6 +1,8 @@
 //! Starts, observes and crashes servers, and checks what their data directories keep.
 
-use raft_core::{Configuration, Incarnation, Lifecycle, LogPosition, NodeId, Output, driver::NodeState};
+use raft_core::{
+    Configuration, Incarnation, Lifecycle, LogPosition, NodeId, Output, driver::NodeState,
+};
 use raft_runtime::{
     Error, Identity, Result,
     engine::{Engine, Queue as WorkQueue, ServerSettings, Start},
