@@ -1,11 +1,11 @@
 //! Reads the recording of one node, step by step.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, mem};
 
 use raft_core::{
-    Envelope, Input, Instant, LogIndex, NodeId,
+    Envelope, Input, Instant, LogIndex, LogPosition, NodeId, Term,
     driver::{
-        Step,
+        NodeState, Step,
         recording::{Beginning, Checkpoint, Part},
     },
 };
@@ -21,6 +21,13 @@ use crate::{
 
 /// The highest log index that the oracles support, because they keep a record for each index.
 const INDEX_MAX: LogIndex = LogIndex(u32::MAX as u64);
+
+/// A node's term, last entry and commit index.
+type Progress = (Term, LogPosition, LogIndex);
+
+const fn progress(state: &NodeState) -> Progress {
+    (state.term, state.last, state.commit)
+}
 
 /// The next item in a recording.
 #[derive(Debug)]
@@ -41,6 +48,8 @@ pub(super) struct RecordedNode {
     part_index: usize,
     part: Part,
     buffered: VecDeque<Step>,
+    /// How far the node has got in the steps that have been read.
+    progress: Progress,
     next: Option<NextStep>,
     /// The Unix time, in nanoseconds, at which the node's local clock was 0.
     epoch_unix_ns: i128,
@@ -69,6 +78,7 @@ impl RecordedNode {
             part_index,
             part,
             buffered: VecDeque::new(),
+            progress: progress(&checkpoint.state),
             next: None,
             epoch_unix_ns: i128::from(checkpoint.unix_ns) - i128::from(checkpoint.now.0),
             latest: checkpoint.now,
@@ -217,12 +227,21 @@ impl RecordedNode {
         let path = &self.recording.parts[self.part_index].path;
         if let Some(steps) = self.part.next_steps().map_err(|error| malformed(path, &error))? {
             self.buffered.extend(steps);
+            self.progress =
+                self.buffered.back().map_or(self.progress, |step| progress(&step.state));
             return Ok(true);
         }
 
         let Some(next) = self.recording.parts.get(self.part_index + 1) else { return Ok(false) };
         self.part_index += 1;
         let Some((checkpoint, part)) = open(&next.path)? else { return Ok(true) };
+        let previous = mem::replace(&mut self.progress, progress(&checkpoint.state));
+        if checkpoint.beginning == Beginning::Continued && previous != self.progress {
+            let reason = "steps before this part are missing; pass all parts, complete, or only \
+                          this one and the later ones";
+            return Err(malformed(&next.path, &reason));
+        }
+
         self.part = part;
         if checkpoint.beginning == Beginning::Started {
             self.next = Some(NextStep::End(checkpoint.into()));

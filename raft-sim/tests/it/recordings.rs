@@ -62,6 +62,22 @@ fn a_restored_cluster_is_read_without_memory_for_its_gap() {
     assert!(import.err.contains("restored or recovered"), "{import:?}");
 }
 
+#[test]
+fn a_part_that_does_not_continue_its_predecessor_is_rejected() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut checkpoint, _) = Part::open(fs::read(recording()).unwrap().into()).unwrap().unwrap();
+    checkpoint.beginning = raft_core::driver::recording::Beginning::Continued;
+    checkpoint.unix_ns += 60_000_000_000;
+    fs::copy(recording(), dir.path().join("n1-00000001.part")).unwrap();
+    fs::write(dir.path().join("n1-00000003.part"), checkpoint.encode()).unwrap();
+
+    for command in ["import", "replay"] {
+        let ran = run(dir.path(), command, dir.path(), &[]);
+        assert_eq!(ran.code, Some(2), "{ran:?}");
+        assert!(ran.err.contains("steps before this part are missing"), "{ran:?}");
+    }
+}
+
 /// `.ci/nightly/old_recordings` runs the commands.
 #[test]
 fn an_old_recording_gets_the_commands_that_convert_it() {
