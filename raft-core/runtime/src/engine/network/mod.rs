@@ -189,7 +189,7 @@ impl Network {
         self.watch(id, Watchdog { acknowledges, ..Watchdog::default() });
     }
 
-    pub(super) fn reads_control_frames(&self, id: ConnectionId) -> bool {
+    fn reads_control_frames(&self, id: ConnectionId) -> bool {
         self.connections.get(&id).is_some_and(|connection| !connection.is_plain)
     }
 
@@ -364,7 +364,9 @@ impl Network {
             admission.on_response(frame, &mut self.reservations);
         }
 
-        self.send(now, id, frame);
+        if frame.first() != Some(&frame::kind::CONTROL) || self.reads_control_frames(id) {
+            self.send(now, id, frame);
+        }
         if frame.len() > SMALL_BYTES {
             self.flush_one(now, id); // A growing buffer would copy the frame again.
         }

@@ -56,9 +56,7 @@ impl Greeter {
         if self.concerns_clients(&greeting) {
             let frame = Control::Greeting(greeting.clone().into()).encode();
             for client in clients.served() {
-                if services.network.reads_control_frames(client) {
-                    services.network.respond(services.now, client, &frame);
-                }
+                services.network.respond(services.now, client, &frame);
             }
         }
 
