@@ -14,7 +14,7 @@ const HARMLESS: &[(&str, &str)] = &[
     ("quick-xml", "default"),
     ("serde", "alloc default derive rc serde_derive std"),
     ("serde_json", "alloc default std"),
-    ("time", "alloc std"),
+    ("time", "alloc default formatting macros parsing std"),
     ("toml", "parse serde std"),
     ("tracing", "std"),
     ("tracing-subscriber", "alloc fmt registry sharded-slab std thread_local"),

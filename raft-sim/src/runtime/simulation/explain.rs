@@ -115,16 +115,23 @@ impl Finding {
             return Cause::HashOrder;
         }
 
+        // Numbers without a sign, and timestamps, are ordered by their length and their text.
+        let rank = |value: &Value| {
+            let text = value.to_string();
+            (text.len(), text)
+        };
         let sample = |_| {
             pause(Experiment::Repeated);
             let run = versions.run(&self.script, Side::A);
-            let value = self.value(&run, part).pointer(pointer).map(Value::to_string);
-            // Numbers without a sign, and timestamps, are ordered by their length and their text.
-            value.map(|text| (text.len(), text))
+            self.value(&run, part).pointer(pointer).map(rank)
         };
         let samples: Vec<_> = (0..SAMPLES).map(sample).collect();
+
+        // A coarse clock may have ticked between A and B, and rarely does so again.
+        let never_decreases = [Some(rank(a)), Some(rank(b))].iter().chain(&samples).is_sorted();
         // The fraction of a second can wrap around.
-        if samples.array_windows().filter(|[earlier, later]| earlier >= later).count() <= 2 {
+        let wraps = samples.array_windows().filter(|[earlier, later]| earlier >= later).count();
+        if never_decreases || wraps <= 2 {
             Cause::Clock
         } else if samples.iter().collect::<BTreeSet<_>>().len() <= SAMPLES / 3 {
             Cause::HashChoice
