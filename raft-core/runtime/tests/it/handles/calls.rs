@@ -1,16 +1,22 @@
 //! Calls under load, before a bootstrap, and from a client that does not match its cluster.
 
+use std::time::Duration;
+
 use raft_runtime::{Applying, ClientConfig, Error, Health, Machine};
 
 use super::cluster::Cluster;
 use crate::{
-    harness::{SHORT_TIMEOUT, until},
+    harness::{LONG_TIMEOUT, SHORT_TIMEOUT, until},
     machines::ledger::{Command, Ledger, Query},
 };
 
 #[test]
 fn one_handle_carries_thousands_of_concurrent_writes() {
-    let cluster = Cluster::ledger(3);
+    // On a busy host, an unoptimised server needs longer for such a burst than the usual timeouts allow.
+    let cluster = Cluster::<Ledger>::start(3, |config, ledger| {
+        let config = config.election_timeout(Duration::from_secs(1)).link_timeout(LONG_TIMEOUT);
+        raft_runtime::start(config, ledger)
+    });
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
 
     for (round, handle) in (0..).zip([cluster.server(1), cluster.client(1)]) {

@@ -1,6 +1,6 @@
 //! Named groups on hosts whose data is damaged.
 
-use std::fs;
+use std::{fs, time::Duration};
 
 use raft_runtime::{GroupConfig, Health, NodeId};
 
@@ -82,7 +82,7 @@ fn a_group_that_has_lost_all_its_data_stays_unavailable_until_it_is_given_up() {
 
 #[test]
 fn a_replica_that_has_gone_back_is_rebuilt() {
-    let mut hosts = Hosts::start(3, |config| config);
+    let mut hosts = Hosts::start(3, |config| config.election_timeout(Duration::from_secs(1)));
     let ledgers = hosts.ledgers(GroupConfig::new("a").members([1, 2, 3]));
     until(|| ledgers[0].admin().transfer_to(1).wait().is_ok());
     until(|| local_total(&ledgers[1]) == Some(0));
@@ -93,6 +93,8 @@ fn a_replica_that_has_gone_back_is_rebuilt() {
     hosts.run(2);
     let replica = hosts.ledger(2, "a");
     ledgers[2].shutdown().wait().unwrap(); // The write now needs the acknowledgement of host 2.
+    // Nobody could remind host 2 of what it has written as the leader.
+    until(|| ledgers[0].admin().transfer_to(1).wait().is_ok());
     add(&ledgers[0], 1);
     hosts.ledger(3, "a");
     until(|| local_total(&replica) == Some(1));
