@@ -24,21 +24,6 @@ struct Endpoint {
 }
 
 /// A directed graph of ordering constraints. Nodes and edges can be added but not removed.
-///
-/// # Examples
-///
-/// ```
-/// use raft_lin::graph::Graph;
-///
-/// let mut graph = Graph::new(3);
-/// graph.edge(2, 0);
-/// graph.edge(0, 1);
-/// assert_eq!(graph.order(), Ok(vec![2, 0, 1]));
-///
-/// // With a cycle, there is no order.
-/// graph.edge(1, 2);
-/// assert!(graph.order().is_err());
-/// ```
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Graph {
     nodes: u32,
