@@ -244,7 +244,8 @@ pub trait Observer: Send {
     /// call of [`Observer::observe`] follows the boot of the blank node that replaces it.
     fn on_damage(&mut self) {}
 
-    /// Returns whether `log` must hold all entries, which switches their eviction off.
+    /// Returns whether `log` must hold all entries, which switches their eviction off. A server that
+    /// starts with corrupt entries drops such an observer.
     fn needs_whole_log(&self) -> bool {
         true
     }

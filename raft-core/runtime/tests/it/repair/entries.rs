@@ -7,7 +7,7 @@ use std::{
 };
 
 use raft_core::{ConfigAction, ConfigChange, NodeId, Role};
-use raft_runtime::{Error, Health, ReadLevel};
+use raft_runtime::{Error, Health, ReadLevel, Recorder};
 use tokio::task::JoinSet;
 
 use super::{
@@ -78,6 +78,23 @@ fn a_majority_repairs_different_entries_without_the_third_server() {
     cluster.wait_until_healed();
 
     cluster.start(&[3]);
+    cluster.wait_until_healed();
+    assert_nothing_was_rebuilt(&cluster);
+}
+
+#[test]
+fn servers_with_a_recorder_repair_their_entries_too() {
+    let mut cluster = without_snapshots(3);
+    cluster.stop(&[1, 2, 3]);
+
+    let recordings = tempfile::tempdir().unwrap();
+    for id in [1, 2, 3] {
+        corrupt_write(&cluster, id, id as usize);
+        let recorder = Recorder::new(recordings.path().join(id.to_string()), 1 << 20).unwrap();
+        cluster.start_with(id, cluster.config(id).observer(recorder)).unwrap();
+    }
+
+    cluster.write(1);
     cluster.wait_until_healed();
     assert_nothing_was_rebuilt(&cluster);
 }

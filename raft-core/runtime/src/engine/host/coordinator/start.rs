@@ -72,9 +72,6 @@ impl Host {
     ) -> Result<Self> {
         let id = group_of(&settings.cluster);
         let blank = blank_disk(id, own.id, unix_ms, random);
-        if own.observer.as_ref().is_some_and(|observer| observer.needs_whole_log()) {
-            storage.keep_log_in_memory();
-        }
         own.options.validate().map_err(|error| Error::Config(error.to_string()))?;
 
         let may_repair = own.repairs && storage.is_repairable();
@@ -83,6 +80,16 @@ impl Host {
         }
         // The start compacts those that a snapshot covers, but they must be reported too.
         let corrupt = storage.corrupt_entries();
+
+        // Corrupt entries must stay out of memory, and their repair matters more than a recording.
+        let needs_whole_log =
+            own.observer.as_ref().is_some_and(|observer| observer.needs_whole_log());
+        let drops_observer = needs_whole_log && !corrupt.is_empty();
+        if drops_observer {
+            own.observer = None;
+        } else if needs_whole_log {
+            storage.keep_log_in_memory();
+        }
 
         let schema = Schema::shared::<F>();
         let needs_initial = may_repair || schema.has_serde_state();
@@ -145,6 +152,11 @@ impl Host {
             Self::assemble(greeter, own, storage, Box::new(group), repair, startup, unix_ms)?;
         if damage.is_none() {
             host.entry_repair.on_found(corrupt, &mut host.resources.outbox);
+        }
+        if drops_observer {
+            let line = "this server records nothing until it is restarted, because its log has corrupt \
+                        entries";
+            host.log(Level::Warn, line.into());
         }
         Ok(host)
     }
