@@ -1,4 +1,4 @@
-//! What the steps of a node show of its state, its log, its disk and its state machine.
+//! Reconstructs a node's state, log, disk and state machine from its steps.
 
 use std::collections::VecDeque;
 

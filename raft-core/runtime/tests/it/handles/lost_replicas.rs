@@ -93,7 +93,7 @@ fn a_replica_that_has_gone_back_is_rebuilt() {
     hosts.run(2);
     let replica = hosts.ledger(2, "a");
     ledgers[2].shutdown().wait().unwrap(); // The write now needs the acknowledgement of host 2.
-    // Nobody could remind host 2 of what it has written as the leader.
+    // Host 1 must lead, because only a leader reminds a follower of its acknowledgements.
     until(|| ledgers[0].admin().transfer_to(1).wait().is_ok());
     add(&ledgers[0], 1);
     hosts.ledger(3, "a");
