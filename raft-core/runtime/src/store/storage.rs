@@ -201,9 +201,7 @@ impl Storage {
 
         let has_peers =
             journal.log().inspect().is_ok_and(|disk| disk.configuration.members().len() > 1);
-        // Corrupt entries must be evicted, so that the node never gets them.
-        let may_evict = self.options.cache_bytes != u64::MAX;
-        if self.allows_corrupt_entries && has_peers && may_evict { Ok(journal) } else { Err(error) }
+        if self.allows_corrupt_entries && has_peers { Ok(journal) } else { Err(error) }
     }
 
     /// Returns the engine's opaque record. A stand-in returns the copy in `MEMBERS`.
@@ -399,6 +397,7 @@ fn read_any_journal(
     }
 
     let mut journal = recovered.map_err(unreadable)?;
+    // The node must never get a corrupt entry, however large the cache is.
     journal.evict_through(last_corrupt);
     journal.set_cache_bytes(cache_bytes);
     Ok((journal, found_at(store, group, last_corrupt).map(|corrupt| corrupt.to_error())))

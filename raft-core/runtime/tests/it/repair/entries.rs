@@ -100,6 +100,22 @@ fn servers_with_a_recorder_repair_their_entries_too() {
 }
 
 #[test]
+fn servers_with_an_unlimited_cache_repair_their_entries_too() {
+    let mut cluster = without_snapshots(3);
+    cluster.stop(&[1, 2, 3]);
+
+    for id in [1, 2, 3] {
+        corrupt_write(&cluster, id, id as usize);
+        let config = cluster.config(id).storage_options(|storage| storage.cache_bytes = u64::MAX);
+        cluster.start_with(id, config).unwrap();
+    }
+
+    cluster.write(1);
+    cluster.wait_until_healed();
+    assert_nothing_was_rebuilt(&cluster);
+}
+
+#[test]
 fn the_scrub_replaces_an_entry_that_rots_under_a_running_server() {
     let mut cluster = without_snapshots(3);
     let before = stored_writes(&cluster, 1);
