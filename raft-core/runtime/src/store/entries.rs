@@ -21,6 +21,13 @@ pub(super) fn pieces(entries: &Entries) -> impl Iterator<Item = Entries> {
     })
 }
 
+/// Returns those of `entries` that are between `first` and `last`, inclusive.
+pub(super) fn part(entries: &Entries, first: LogIndex, last: LogIndex) -> Entries {
+    let mut collector = EntryCollector::new(first, last, u64::MAX);
+    collector.add(entries.runs());
+    collector.entries
+}
+
 /// Collects the result of [`Store::read`](super::Store::read), within a range and a size limit.
 pub(crate) struct EntryCollector {
     pub(crate) entries: Entries,

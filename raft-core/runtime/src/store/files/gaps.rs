@@ -12,7 +12,7 @@ use super::{
     index::Gap,
     record::{Change, Trust},
 };
-use crate::store::{StoreError, entries::EntryCollector};
+use crate::store::{StoreError, entries::part};
 
 /// Consecutive entries of a group that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,12 +41,6 @@ impl fmt::Display for CorruptEntries {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} is damaged: {}", self.file, self.cause())
     }
-}
-
-fn part(entries: &Entries, first: LogIndex, last: LogIndex) -> Entries {
-    let mut collector = EntryCollector::new(first, last, u64::MAX);
-    collector.add(entries.runs());
-    collector.entries
 }
 
 /// Searches `gaps`, which are sorted by group and index.

@@ -1,11 +1,15 @@
 //! Starting, deleting and scrubbing segments.
 
+use raft_core::{GroupId, wire::decode_entries};
+
 use super::{
-    Log, initial_len,
+    Log,
+    index::Span,
+    initial_len,
     record::{Change, HEADER_BYTES, Header, Trust},
     segment::RECORDS_START,
 };
-use crate::store::{StoreError, dir::unless_busy};
+use crate::store::{StoreError, dir::unless_busy, entries::part};
 
 /// The most bytes that one step of the scrub verifies, unless a single record is larger.
 const SCRUB_BYTES: u64 = 256 << 10;
@@ -142,13 +146,33 @@ impl Log {
             let state = self.read_state(location)?;
             self.save.add_state(group, &state);
         }
-        for (group, span) in spans {
-            let entries = self.read_span(group, span, span.first)?;
-            if entries.last().is_none_or(|last| last.index < span.last) {
-                return Err(self.missing(span, span.first.plus(entries.len())));
+        spans.into_iter().try_for_each(|(group, span)| self.collect_span(group, span))
+    }
+
+    /// Adds the entries of `span` to the next save. Their records are not joined, because that could undo
+    /// [`Log::start_record_at`].
+    fn collect_span(&mut self, group: GroupId, span: Span) -> Result<(), StoreError> {
+        let mut copies = Vec::new();
+        let mut next = span.first;
+        self.visit(span.location, |record, data| {
+            let Change::Entries(first, last) = record.change else { return Some(()) };
+            let last = last.min(span.last);
+            if record.group != group || !(first..=last).contains(&next) {
+                return Some(());
             }
-            self.save.add_entries(group, &entries);
+
+            let corrupt = record.corrupt_entries();
+            if corrupt.iter().all(|corrupt| *corrupt.end() < next || last < *corrupt.start()) {
+                copies.push(part(&decode_entries(data).ok()?, next, last));
+                next = last.next();
+            }
+            Some(())
+        })?;
+        if next <= span.last {
+            return Err(self.missing(span, next));
         }
+
+        copies.iter().for_each(|entries| self.save.add_entries(group, entries));
         Ok(())
     }
 
@@ -204,6 +228,42 @@ mod tests {
     use super::COMPACTED_STEPS_MAX;
     use crate::store::{Files, MemoryFs, OpenStore, Opening, Update, dir::Dir};
 
+    fn entries(texts: &[(u64, &'static str)]) -> Entries {
+        let entry = |&(index, text): &(u64, &'static str)| {
+            let entry =
+                Entry { kind: EntryKind::COMMAND, payload: text.into(), ..Entry::default() };
+            (LogPosition::new(Term(1), LogIndex(index)), entry)
+        };
+        Entries::collect(texts.iter().map(entry)).unwrap()
+    }
+
+    #[test]
+    fn records_that_are_copied_forward_keep_their_own_heads() {
+        let dir = Dir(Arc::new(MemoryFs::new()));
+        let open = |is_new| Files.open(&Opening::new(dir.0.clone(), 1, is_new)).unwrap();
+        let group = GroupId(1);
+        let covered = entries(&[(1, "compacted"), (2, "covered")]);
+        let later = entries(&[(3, "later")]);
+
+        let mut store = open(true);
+        for entries in [covered, later.clone()] {
+            store.save(&[Update { entries, ..Update::new(group) }]).unwrap();
+        }
+        store.save(&[Update { compact_to: Some(LogIndex(1)), ..Update::new(group) }]).unwrap();
+        (0..COMPACTED_STEPS_MAX).for_each(|_| store.scrub().unwrap());
+        store.close().unwrap();
+
+        // The head of a record ends where its payloads begin.
+        let file = dir.open("journal-1-2").unwrap();
+        let bytes = file.read(0, 512).unwrap();
+        let head_end = bytes.array_windows().position(|window| window == b"covered").unwrap() - 1;
+        file.write(head_end as u64, &[bytes[head_end] ^ 1]).unwrap();
+
+        let mut store = open(false);
+        assert!(store.read(group, LogIndex(2), LogIndex(2), u64::MAX).is_err());
+        assert_eq!(store.read(group, LogIndex(3), LogIndex(3), u64::MAX).unwrap(), later);
+    }
+
     #[test]
     fn a_compacted_entry_leaves_the_files_of_a_quiet_log_even_after_a_restart() {
         let dir = Dir(Arc::new(MemoryFs::new()));
@@ -212,17 +272,12 @@ mod tests {
             let files = dir.list().unwrap().into_iter().map(|name| dir.read(&name).unwrap());
             files.flatten().any(|bytes| String::from_utf8_lossy(&bytes).contains(text))
         };
-        let entry = |(index, text): (u64, &'static str)| {
-            let entry =
-                Entry { kind: EntryKind::COMMAND, payload: text.into(), ..Entry::default() };
-            (LogPosition::new(Term(1), LogIndex(index)), entry)
-        };
 
         let group = GroupId(1);
-        let entries = Entries::collect([(1, "secret"), (2, "needed")].map(entry)).unwrap();
+        let both = entries(&[(1, "secret"), (2, "needed")]);
         let mut store = open(true);
         store
-            .save(&[Update { state: Some("state".into()), entries, ..Update::new(group) }])
+            .save(&[Update { state: Some("state".into()), entries: both, ..Update::new(group) }])
             .unwrap();
         store.save(&[Update { compact_to: Some(LogIndex(1)), ..Update::new(group) }]).unwrap();
         drop(store);
@@ -236,6 +291,6 @@ mod tests {
         let mut store = open(false);
         assert_eq!(store.state(group).unwrap().unwrap(), "state");
         let kept = store.read(group, LogIndex(1), LogIndex(2), u64::MAX).unwrap();
-        assert_eq!(kept, Entries::collect([entry((2, "needed"))]).unwrap());
+        assert_eq!(kept, entries(&[(2, "needed")]));
     }
 }
