@@ -1,13 +1,16 @@
 //! Named groups on hosts whose data is damaged.
 
-use std::{fs, time::Duration};
+use std::{fs, sync::mpsc, time::Duration};
 
-use raft_runtime::{GroupConfig, Health, NodeId};
+use raft_runtime::{GroupConfig, Health, NodeId, ReadLevel};
 
 use super::hosts::{Hosts, local_total, with_snapshots, write_and_close};
 use crate::{
     harness::{LONG_TIMEOUT, SHORT_TIMEOUT, until},
-    machines::ledger::{Command, Query, add},
+    machines::{
+        Hooked,
+        ledger::{Command, Query, add},
+    },
 };
 
 fn lost_groups(hosts: &Hosts, id: u64) -> Vec<String> {
@@ -126,6 +129,30 @@ fn a_running_host_is_repaired_and_its_handles_continue() {
         until(|| ledger.admin().transfer_to(3).wait().is_ok());
         assert_eq!(add(ledger, 1), 6);
     }
+}
+
+#[test]
+fn a_replica_that_is_being_opened_when_its_host_finds_damage_is_rebuilt() {
+    let hosts = Hosts::start(3, |config| config);
+    let open = |id, machine| hosts.host(id).group("a", machine).unwrap();
+    let replicas = [1, 2, 3].map(|id| open(id, Hooked::default()));
+    replicas[2].write(()).wait().unwrap();
+    replicas[2].read(()).level(ReadLevel::Local).wait().unwrap();
+    replicas[2].shutdown().wait().unwrap();
+
+    let (report, is_opening) = mpsc::channel();
+    let (resume, paused) = mpsc::channel::<()>();
+    let pause = move || {
+        let _ = report.send(());
+        let _ = paused.recv();
+    };
+    let replica = open(3, Hooked::in_serialize(pause));
+    is_opening.recv_timeout(LONG_TIMEOUT).unwrap();
+    fs::remove_file(hosts.data(3).join("FORMAT")).unwrap();
+    until(|| hosts.data(3).join("DAMAGED").exists());
+    drop(resume);
+
+    until(|| replica.admin().transfer_to(3).wait().is_ok());
 }
 
 #[test]

@@ -45,7 +45,7 @@ pub(super) trait Dormant: Send {
     fn is_on_disk(&self) -> bool;
 
     /// Loads the snapshot. This calls the state machine, so it may block or panic.
-    fn start(self: Box<Self>, starting: Starting) -> Result<Started>;
+    fn start(self: Box<Self>, starting: Starting) -> StartResult;
 }
 
 /// The arguments for starting a replica.
@@ -81,6 +81,20 @@ pub(super) struct Started {
     pub(super) release: Option<Release>,
 }
 
+pub(super) type StartResult = Result<Started, NotStarted>;
+
+pub(super) struct NotStarted {
+    pub(super) error: Error,
+    /// The state machine, if the log has failed it and a repair of the host could start it again.
+    pub(super) machine: Option<Box<dyn Dormant>>,
+}
+
+impl<E: Into<Error>> From<E> for NotStarted {
+    fn from(error: E) -> Self {
+        Self { error: error.into(), machine: None }
+    }
+}
+
 /// The backup from which a replica would create its group. A failure matters only if it does so.
 pub(super) type SeedResult = Result<Option<Seed>>;
 
@@ -99,7 +113,7 @@ impl<F: Format + Replicated + Send> Dormant for Typed<F> {
         F::IS_ON_DISK
     }
 
-    fn start(self: Box<Self>, starting: Starting) -> Result<Started> {
+    fn start(self: Box<Self>, starting: Starting) -> StartResult {
         let Self { mut machine, loopback, mut initial } = *self;
         let Starting { directory, frame_bytes_max, mut predecessors, .. } = starting;
         let schema = Schema::shared::<F>();
@@ -124,16 +138,31 @@ impl<F: Format + Replicated + Send> Dormant for Typed<F> {
             starting.previous.check_version(&schema, &directory.path())?;
         }
         let (mut server, machine, boot) = started?;
+        let mut has_log_failed = false;
         let mut data = StoredData {
             version: server.replica_mut().version(),
             initial: initial_state_digest,
             dir: directory.path(),
             journal: server.journal(),
             snapshot: machine.provenance(),
-            read: |group, first| lock(&starting.storage).read_intact(group, first),
+            read: |group, first| {
+                let entries = lock(&starting.storage).read_intact(group, first);
+                has_log_failed |= entries.is_err();
+                entries
+            },
         };
-        let types = starting.previous.succeed::<F>(&schema, &mut data)?;
-        let has_only_cbor = schema.logs_with_serde && data.has_only_cbor()?;
+        let checked = starting
+            .previous
+            .succeed::<F>(&schema, &mut data)
+            .and_then(|types| Ok((types, schema.logs_with_serde && data.has_only_cbor()?)));
+        let (types, has_only_cbor) = match checked {
+            Ok(checked) => checked,
+            Err(error) if has_log_failed && starting.may_restart && initial.is_some() => {
+                let typed = Self { machine: machine.into_machine(), loopback, initial };
+                return Err(NotStarted { error: error.into(), machine: Some(Box::new(typed)) });
+            }
+            Err(error) => return Err(error.into()),
+        };
         check_loaded(&machine, &schema)?;
 
         let id = server.node().origin().group;

@@ -9,7 +9,7 @@ use raft_core::{GroupId, Incarnation, driver::Journal};
 
 use super::{
     Io,
-    dormant::{Started, Starting},
+    dormant::{NotStarted, StartResult, Started, Starting},
     lifecycle::Stage,
     log::Done,
     record::Record,
@@ -18,7 +18,6 @@ use super::{
     table::Table,
 };
 use crate::{
-    Result,
     boundary::contain,
     engine::{Level, Queue, host::repair::damaged_server::blank_disk},
     error::loading_panicked,
@@ -171,19 +170,19 @@ impl Table {
         };
         io.run_shared(Queue::Machine(id), false, move || {
             let started = contain(|| machine.start(starting));
-            let started = started.unwrap_or_else(|panic| Err(loading_panicked(&panic)));
+            let started = started.unwrap_or_else(|panic| Err(loading_panicked(&panic).into()));
             Ok(Done::Started(id, Box::new(started)))
         });
     }
 
-    pub(super) fn on_started(&mut self, id: GroupId, started: Result<Started>, io: &mut Io<'_>) {
+    pub(super) fn on_started(&mut self, id: GroupId, started: StartResult, io: &mut Io<'_>) {
         assert!(self.loading > 0, "only a replica that is being loaded can start");
         self.loading -= 1;
         self.touch(id);
         let Some(entry) = self.entries.get_mut(&id) else { return };
         let Started { mut group, boot, types, predecessors, seed, release } = match started {
             Ok(started) => started,
-            Err(error) => {
+            Err(NotStarted { error, .. }) => {
                 entry.stage = entry.ended(Err(error), io);
                 return;
             }

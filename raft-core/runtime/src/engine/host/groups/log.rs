@@ -7,7 +7,7 @@ use raft_core::{GroupId, driver::Journal};
 
 use super::{
     Io,
-    dormant::{SeedResult, Started},
+    dormant::{SeedResult, StartResult},
 };
 use crate::{
     Result,
@@ -23,7 +23,7 @@ pub(super) type Finished = Result<Done, StoreError>;
 pub(super) enum Done {
     Loaded(Vec<(GroupId, Journal)>),
     /// The replica has loaded its snapshot, and may run once the update is durable.
-    Started(GroupId, Box<Result<Started>>),
+    Started(GroupId, Box<StartResult>),
     /// The state machine of a replica that has ended is gone. The bytes describe its final state.
     Dropped(GroupId, Option<Bytes>),
     /// The files of these groups are gone.

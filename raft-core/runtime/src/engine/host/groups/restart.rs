@@ -10,7 +10,7 @@ use rand::RngExt;
 
 use super::{
     Groups,
-    dormant::{Dormant, Started},
+    dormant::{Dormant, NotStarted, StartResult},
     lifecycle::{Entry, Stage},
     liveness::Liveness,
     log::Clearing,
@@ -21,14 +21,16 @@ use crate::{Error, Result, engine::client::ReplicaNews};
 
 impl Groups {
     /// Keeps a replica that has been loaded after the end of the host, which a repair may follow.
-    pub(super) fn on_started_late(&mut self, id: GroupId, started: Result<Started>) {
+    pub(super) fn on_started_late(&mut self, id: GroupId, started: StartResult) {
         let Some(entry) = self.table.entries.get_mut(&id) else { return };
         entry.stage = match started {
             Ok(started) => {
                 entry.release = started.release;
                 Stage::Booting(started.group, Box::new(started.seed))
             }
-            Err(error) => Stage::Ended(Err(error)),
+            // The host closes a damaged log without waiting for the replicas that still read it.
+            Err(NotStarted { machine: Some(machine), .. }) => Stage::Queued(machine),
+            Err(NotStarted { error, machine: None }) => Stage::Ended(Err(error)),
         };
     }
 
