@@ -307,6 +307,17 @@ where
         id
     }
 
+    /// Submits a request that is safe to retry, like [`SessionlessClient::ask`]. The client keeps
+    /// retrying it until `deadline` even while no server is available, so the request never ends with
+    /// [`Failure::AllFailed`].
+    pub fn ask_through_outages(&mut self, request: RequestOf<M>, deadline: Instant) -> CallId {
+        let id = self.ask(request, Repeat::Safe, Some(deadline));
+        if let Some(call) = self.calls.get_mut(&id) {
+            call.outlasts_outage = true;
+        }
+        id
+    }
+
     /// Starts a request of a session, such as a keep-alive or a write. The session bounds the number
     /// of these requests itself, so the limit on pending calls is not checked.
     ///
@@ -336,8 +347,10 @@ where
         id
     }
 
-    /// Returns whether the number of pending requests is below the limit.
-    pub(super) fn has_room(&self) -> bool {
+    /// Returns whether the number of pending requests is below the limit, at which another
+    /// request would fail with [`Failure::QueueFull`].
+    #[must_use]
+    pub const fn has_room(&self) -> bool {
         self.calls.len() < CALLS_MAX
     }
 

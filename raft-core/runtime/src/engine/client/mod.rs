@@ -15,6 +15,7 @@ mod rejection;
 mod search;
 mod sessionless;
 mod sessions;
+mod table;
 mod watches;
 mod writer;
 

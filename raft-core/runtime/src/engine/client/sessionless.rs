@@ -1,14 +1,15 @@
 //! Requests that need no session, because they can be repeated safely: reads and administration.
-
-use std::collections::{BTreeMap, BTreeSet};
+//!
+//! The core's client routes, retries and times out each request. This module only queues the requests
+//! that the client has no room for, and passes each result to its caller.
 
 use raft_core::{
     Instant, NodeId,
-    client::{Action, Answer, CallId, Peers, Repeat, SessionlessClient, Tag},
+    client::{Action, Answer, CallId, Failure, Peers, SessionlessClient, Tag},
     rsm::Machine,
 };
 
-use super::{backlog::Backlog, context::Context};
+use super::{backlog::Backlog, context::Context, table::Table};
 pub(super) use crate::engine::network::typed::{AnswerOf, RequestOf};
 use crate::{
     Error, Result, boundary,
@@ -16,20 +17,15 @@ use crate::{
     util::earliest,
 };
 
-/// The maximum number of requests in flight, which is the limit of a [`SessionlessClient`].
-const IN_FLIGHT_MAX: usize = 1_024;
-
 /// Requests whose callers wait for a `T`, which `convert` extracts from the final answer.
 pub(super) struct Sessionless<M: Machine, T> {
     client: SessionlessClient<M>,
     convert: fn(AnswerOf<M>) -> Result<T>,
     backlog: Backlog<(RequestOf<M>, Reply<T>)>,
-    in_flight: BTreeMap<CallId, InFlight<T>>,
-    deadlines: BTreeSet<(Instant, CallId)>,
+    in_flight: Table<CallId, InFlight<T>>,
 }
 
 struct InFlight<T> {
-    deadline: Instant,
     effect: Effect,
     reply: Reply<T>,
 }
@@ -43,13 +39,7 @@ impl<M: Machine<Command: Clone, Query: Clone>, T> Sessionless<M, T> {
     ) -> Self {
         let mut client = SessionlessClient::new(peers, answer_ns).with_nonce(nonce).over_streams();
         client.set_boundary(boundary::FOR_CORE);
-        Self {
-            client,
-            convert,
-            backlog: Backlog::default(),
-            in_flight: BTreeMap::new(),
-            deadlines: BTreeSet::new(),
-        }
+        Self { client, convert, backlog: Backlog::default(), in_flight: Table::new() }
     }
 
     pub(super) fn push(&mut self, deadline: Instant, request: RequestOf<M>, reply: Reply<T>) {
@@ -72,11 +62,7 @@ impl<M: Machine<Command: Clone, Query: Clone>, T> Sessionless<M, T> {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        earliest([
-            self.backlog.deadline(),
-            self.deadlines.first().map(|(at, _)| *at),
-            self.client.deadline(),
-        ])
+        earliest([self.backlog.deadline(), self.client.deadline()])
     }
 
     /// Completes the requests that have ended, and passes those that are due to `send`.
@@ -98,25 +84,23 @@ impl<M: Machine<Command: Clone, Query: Clone>, T> Sessionless<M, T> {
         loop {
             self.admit(context);
             match self.client.poll(context.now) {
-                None => {
-                    let has_made_room = self.expire(context);
-                    if !has_made_room {
-                        break;
-                    }
-                }
+                None => break,
                 Some(Action::Send { to, tag, request }) => {
                     if let Err(never) = send(context, to, tag, request) {
                         self.client.answer(context.now, tag, Answer::Never(never));
                     }
                 }
                 Some(Action::Done { call, result, .. }) => {
-                    if let Some(InFlight { deadline, reply, .. }) = self.in_flight.remove(&call) {
-                        self.deadlines.remove(&(deadline, call));
-                        let result = result.map_err(|failure| context.error(failure));
+                    if let Some(InFlight { effect, reply }) = self.in_flight.remove(&call) {
+                        let result = result.map_err(|failure| error(context, effect, failure));
                         complete(reply, result.and_then(self.convert));
                     }
                 }
             }
+        }
+
+        for (_, reply) in self.backlog.take_expired(context.now) {
+            complete(reply, Err(context.timed_out()));
         }
     }
 
@@ -125,43 +109,25 @@ impl<M: Machine<Command: Clone, Query: Clone>, T> Sessionless<M, T> {
             return;
         }
 
-        while self.in_flight.len() < IN_FLIGHT_MAX
+        while self.client.has_room()
             && let Some((deadline, (request, reply))) = self.backlog.pop()
         {
             let effect = if request.is_read() { Effect::None } else { Effect::Possible };
-            // Without a deadline, the core's client keeps retrying even if all servers are down.
-            let call = self.client.ask(request, Repeat::Safe, None);
-            self.in_flight.insert(call, InFlight { deadline, effect, reply });
-            self.deadlines.insert((deadline, call));
+            let call = self.client.ask_through_outages(request, deadline);
+            self.in_flight.insert(call, InFlight { effect, reply });
         }
-    }
-
-    /// Fails the requests whose deadline has passed. Returns whether that has made room for others.
-    fn expire(&mut self, context: &Context<'_>) -> bool {
-        let before = self.in_flight.len();
-        for (_, reply) in self.backlog.take_expired(context.now) {
-            complete(reply, Err(context.timed_out()));
-        }
-
-        while let Some(&(deadline, call)) = self.deadlines.first()
-            && deadline <= context.now
-        {
-            self.deadlines.remove(&(deadline, call));
-            let was_sent = self.client.cancel(call) != Some(false);
-            if let Some(InFlight { effect, reply, .. }) = self.in_flight.remove(&call) {
-                let error = match effect {
-                    Effect::Possible if was_sent => Error::Unknown(context.diagnosis()),
-                    _ => context.timed_out(),
-                };
-                complete(reply, Err(error));
-            }
-        }
-
-        self.in_flight.len() < before
     }
 
     /// Fails the requests that have not been sent.
     pub(super) fn fail_backlog(&mut self, error: &Error) {
         self.backlog.take_all().for_each(|(_, reply)| complete(reply, Err(error.clone())));
+    }
+}
+
+fn error(context: &Context<'_>, effect: Effect, failure: Failure) -> Error {
+    match (effect, failure) {
+        // An inquiry about the configuration is sent as a change, but cannot take effect.
+        (Effect::None, Failure::Unknown) => context.timed_out(),
+        (_, failure) => context.error(failure),
     }
 }
