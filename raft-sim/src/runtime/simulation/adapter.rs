@@ -13,16 +13,16 @@ use std::{
 
 use bytes::Bytes;
 use raft_core::rsm::{Encoding, FormatError, Reader, serde_format::value_digest};
-use raft_runtime::{Applying, Format, Machine, Message, Replicated, Scope, SessionId};
+use raft_runtime::{Applying, Format, Machine, Scope, SessionId};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    carried::{Outcome, Request},
-    exchange::Exchange,
-    failure::{Checked, call},
-    instance::{Instance, Snapshot, Versions},
+    carried::{Command, Outcome, Query, Request},
+    failure::Checked,
+    instance::{Code, Instance, Snapshot, Versions},
+    release::{Release, running},
     script::{Context, Step},
-    value::{Encoded, Role, Types},
+    value::{Encoded, Role},
     wire::Wire,
 };
 
@@ -65,13 +65,13 @@ struct SnapshotKey {
     state: Option<u64>,
 }
 
-/// Runs the code `O` for clients that have the types of the new code `F`, and records its steps.
-pub(super) struct Adapter<O, F> {
+/// Runs the code `R` for clients that have the types of the new code, and records its steps.
+pub(super) struct Adapter<R> {
     machine: RefCell<Box<dyn Instance>>,
     is_old: bool,
     shared: Arc<Shared>,
     history: History,
-    types: PhantomData<fn() -> (O, F)>,
+    release: PhantomData<fn() -> R>,
 }
 
 /// Panics at a failure, so that the simulator ends the run. The experiments then explain it.
@@ -79,10 +79,20 @@ fn expect<T>(result: Checked<T>) -> T {
     result.unwrap_or_else(|failure| panic!("{}", failure.text))
 }
 
-impl<O: Replicated, F: Replicated> Adapter<O, F> {
+/// Calls an associated function of the old or the new code with a request. Returns `None` if that
+/// fails, so that the request goes on to the state machine, where the failure is recorded.
+fn evaluate<T, const IS_QUERY: bool>(
+    is_old: bool,
+    request: &Request<IS_QUERY>,
+    function: fn(&Code, &Encoded) -> Checked<T>,
+) -> Option<T> {
+    function(running().code(is_old), &request.read_by(is_old)?).ok()
+}
+
+impl<R: Release> Adapter<R> {
     pub(super) fn new(shared: Arc<Shared>, is_old: bool) -> Self {
         let machine = RefCell::new(expect(shared.versions.code(is_old).create()));
-        Self { machine, is_old, shared, history: History::default(), types: PhantomData }
+        Self { machine, is_old, shared, history: History::default(), release: PhantomData }
     }
 
     pub(super) fn check_invariants(&self) -> Checked {
@@ -126,29 +136,12 @@ impl<O: Replicated, F: Replicated> Adapter<O, F> {
         self.outcome(Role::Answer, answer)
     }
 
-    /// Calls an associated function of `O` with a request. Returns `None` if that fails, so that
-    /// the request goes on to the state machine, where the failure is recorded.
-    fn evaluate<T: Message, R>(
-        role: Role,
-        request: Checked<Encoded>,
-        function: fn(&T) -> R,
-    ) -> Option<R> {
-        let mut request = request.ok()?;
-        if std::any::TypeId::of::<O>() != std::any::TypeId::of::<F>() {
-            let exchange = Exchange { old: Types::of::<O>(), new: Types::of::<F>() };
-            request = exchange.request_to_old(role, &request).ok()?;
-        }
-
-        let request = request.decode().ok()?;
-        call("", || function(&request)).ok()
-    }
-
     /// Stores a snapshot for a group at `version`. Returns its version and what stands for it.
     fn store_snapshot(&self, version: u32) -> Checked<(u32, Bytes)> {
         let mut machine = self.machine.borrow_mut();
         let snapshot = machine.capture(version)?;
         let version = snapshot.version;
-        let is_comparable = self.shared.versions.old.is_none() && version == O::VERSION;
+        let is_comparable = self.shared.versions.old.is_none() && version == R::VERSION;
         let state = if is_comparable { Some(machine.state()?.digest) } else { None };
 
         let key = SnapshotKey { history: self.history, version, state };
@@ -161,13 +154,13 @@ impl<O: Replicated, F: Replicated> Adapter<O, F> {
     }
 }
 
-impl<O: Replicated, F: Replicated> Machine for Adapter<O, F> {
-    type Command = Request<F::Command, F>;
+impl<R: Release> Machine for Adapter<R> {
+    type Command = Command;
     type Reply = Outcome;
-    type Query = Request<F::Query, F>;
+    type Query = Query;
     type Answer = Outcome;
 
-    const VERSION: u32 = O::VERSION;
+    const VERSION: u32 = R::VERSION;
     /// The values of the application are already encoded.
     const ENCODING: Encoding = Encoding::Postcard;
 
@@ -182,9 +175,8 @@ impl<O: Replicated, F: Replicated> Machine for Adapter<O, F> {
     }
 
     fn needs(command: &Self::Command) -> u32 {
-        Self::evaluate(Role::Command, command.encoded(), O::needs)
-            .or_else(|| Adapter::<F, F>::evaluate(Role::Command, command.encoded(), F::needs))
-            .unwrap_or(1)
+        let needs = |is_old| evaluate(is_old, command, |code, command| (code.needs)(command));
+        needs(R::IS_OLD).or_else(|| needs(false)).unwrap_or(1)
     }
 
     fn session_ended(&mut self, at: &Applying, session: SessionId) {
@@ -193,7 +185,8 @@ impl<O: Replicated, F: Replicated> Machine for Adapter<O, F> {
     }
 
     fn binds_to_session(command: &Self::Command) -> bool {
-        Self::evaluate(Role::Command, command.encoded(), O::binds_to_session).unwrap_or(true)
+        evaluate(R::IS_OLD, command, |code, command| (code.binds_to_session)(command))
+            .unwrap_or(true)
     }
 
     fn replicated_deadline_ns(&self) -> Option<u64> {
@@ -207,15 +200,15 @@ impl<O: Replicated, F: Replicated> Machine for Adapter<O, F> {
     }
 
     fn command_frees_space(command: &Self::Command) -> bool {
-        Self::evaluate(Role::Command, command.encoded(), O::command_frees_space).unwrap_or(false)
+        evaluate(R::IS_OLD, command, |code, command| (code.frees_space)(command)).unwrap_or(false)
     }
 
     fn scope(query: &Self::Query) -> Scope {
-        Self::evaluate(Role::Query, query.encoded(), O::scope).unwrap_or(Scope::Everything)
+        evaluate(R::IS_OLD, query, |code, query| (code.scope)(query)).unwrap_or(Scope::Everything)
     }
 }
 
-impl<O: Replicated, F: Replicated> Format for Adapter<O, F> {
+impl<R: Release> Format for Adapter<R> {
     type Capture = Once<Bytes>;
 
     fn write_command(command: &Self::Command, out: &mut Vec<u8>) -> Result<(), FormatError> {
@@ -238,7 +231,7 @@ impl<O: Replicated, F: Replicated> Format for Adapter<O, F> {
 
     fn capture(&self) -> Result<Once<Bytes>, FormatError> {
         // The experiments find a failure, because they take a snapshot after every step.
-        let (_, bytes) = self.store_snapshot(O::VERSION).map_err(|_| FormatError::Unsupported)?;
+        let (_, bytes) = self.store_snapshot(R::VERSION).map_err(|_| FormatError::Unsupported)?;
         Ok(once(bytes))
     }
 

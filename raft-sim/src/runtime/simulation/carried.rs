@@ -2,27 +2,29 @@
 //!
 //! As JSON, which only explanations use, each of them looks like the value that it stands for.
 
-use std::marker::PhantomData;
-
 use raft_json::Value;
-use raft_runtime::{Machine, Message};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{
-    failure::{Cause, Checked},
-    value::{Encoded, shortened},
-    wire::Wire,
+    failure::Checked,
+    release::running,
+    value::{Encoded, Role, shortened},
 };
 
-/// The bytes of a command or a query `T` of the state machine `F`.
-pub(super) struct Request<T, F> {
+pub(super) type Command = Request<false>;
+pub(super) type Query = Request<true>;
+
+/// The bytes of a command or a query of the new code.
+#[derive(Clone)]
+pub(super) struct Request<const IS_QUERY: bool> {
     bytes: Vec<u8>,
-    types: PhantomData<fn() -> (T, F)>,
 }
 
-impl<T, F> Request<T, F> {
+impl<const IS_QUERY: bool> Request<IS_QUERY> {
+    const ROLE: Role = if IS_QUERY { Role::Query } else { Role::Command };
+
     pub(super) const fn new(bytes: Vec<u8>) -> Self {
-        Self { bytes, types: PhantomData }
+        Self { bytes }
     }
 
     pub(super) fn of(value: &Encoded) -> Self {
@@ -32,25 +34,25 @@ impl<T, F> Request<T, F> {
     pub(super) fn bytes(&self) -> &[u8] {
         &self.bytes
     }
-}
 
-impl<T: Message, F: Machine> Request<T, F> {
     pub(super) fn encoded(&self) -> Checked<Encoded> {
-        let wire = Wire::newest::<F>();
-        let value: T = wire.decode(&self.bytes).map_err(|error| {
-            Cause::Unreadable.shown_by(format!("a request does not decode: {error}"))
-        })?;
-        Encoded::of(&value, wire)
+        let types = running().new.types;
+        (types.get(Self::ROLE).read_request)(&self.bytes, types.wire())
+    }
+
+    /// Returns the request as the old or the new code reads it, or `None` if that code cannot.
+    pub(super) fn read_by(&self, is_old: bool) -> Option<Encoded> {
+        let request = self.encoded().ok()?;
+        match running().exchange() {
+            Some(exchange) if is_old && exchange.old.machine != exchange.new.machine => {
+                exchange.request_to_old(Self::ROLE, &request).ok()
+            }
+            _ => Some(request),
+        }
     }
 }
 
-impl<T, F> Clone for Request<T, F> {
-    fn clone(&self) -> Self {
-        Self::new(self.bytes.clone())
-    }
-}
-
-impl<T: Message, F: Machine> Serialize for Request<T, F> {
+impl<const IS_QUERY: bool> Serialize for Request<IS_QUERY> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
         if out.is_human_readable() {
             return self.encoded().map(|value| value.json).unwrap_or_default().serialize(out);
@@ -59,7 +61,7 @@ impl<T: Message, F: Machine> Serialize for Request<T, F> {
     }
 }
 
-impl<'a, T, F> Deserialize<'a> for Request<T, F> {
+impl<'a, const IS_QUERY: bool> Deserialize<'a> for Request<IS_QUERY> {
     fn deserialize<D: Deserializer<'a>>(input: D) -> Result<Self, D::Error> {
         Vec::deserialize(input).map(Self::new)
     }

@@ -3,20 +3,23 @@
 use std::{cell::Cell, marker::PhantomData, sync::Arc};
 
 use raft_core::Options;
-use raft_runtime::Replicated;
+use raft_runtime::Machine;
 use serde::{Deserialize, Serialize};
 
 use super::{
     adapter::{Adapter, Shared},
-    carried::Request,
+    carried::{Command, Query, Request},
     input::Generator,
     instance::Versions,
+    release::{First, Release, VersionOf, while_running},
     script::{Script, Step},
     value::Encoded,
 };
 use crate::{
+    fuzz::guard,
+    outcome::{RunOptions, RunOutcome},
     random::stream::{Purpose, Stream},
-    runtime::Application,
+    runtime::{self, Application},
     schedule::{
         ClientOp, Fault, Incident, Schedule, TimedFault,
         axes::AxisFilter,
@@ -145,8 +148,38 @@ impl Workload {
     }
 }
 
+/// Runs a schedule on the calling thread. Returns the outcome or a panic, and the cluster's log.
+pub(super) type Execute =
+    fn(&Versions, &Schedule, Arc<Workload>, &RunOptions) -> (Result<RunOutcome, String>, Script);
+
+/// Returns the function that runs a cluster in which all servers have the code `F`.
+pub(super) fn without_upgrade<F: Machine + 'static>() -> Execute {
+    // The condition is a constant, so that only one of the branches is compiled.
+    if const { F::VERSION == First::VERSION } {
+        execute::<First, First>
+    } else {
+        execute::<VersionOf<F, false>, VersionOf<F, false>>
+    }
+}
+
+/// Returns the function that runs a cluster whose servers are upgraded from `O` to `F`.
+pub(super) fn with_upgrade<F: Machine + 'static, O: Machine + 'static>() -> Execute {
+    execute::<VersionOf<F, false>, VersionOf<O, true>>
+}
+
+fn execute<F: Release, O: Release>(
+    versions: &Versions,
+    schedule: &Schedule,
+    workload: Arc<Workload>,
+    options: &RunOptions,
+) -> (Result<RunOutcome, String>, Script) {
+    let application = UserApplication::<F, O>::new(versions.clone(), workload);
+    let run = || runtime::run(&application, schedule, options);
+    (while_running(versions, || guard::catch(run)), application.into_log())
+}
+
 /// The user's state machines and a workload, for one run of the system `runtime`.
-pub(super) struct UserApplication<F, O> {
+struct UserApplication<F, O> {
     shared: Arc<Shared>,
     workload: Arc<Workload>,
     /// The queries that every server can answer.
@@ -156,7 +189,7 @@ pub(super) struct UserApplication<F, O> {
 }
 
 impl<F, O> UserApplication<F, O> {
-    pub(super) fn new(versions: Versions, workload: Arc<Workload>) -> Self {
+    fn new(versions: Versions, workload: Arc<Workload>) -> Self {
         let mut queries = workload.queries.clone();
         queries.retain(|query| !matches!(versions.query_for(true, query), Ok(None)));
 
@@ -164,7 +197,7 @@ impl<F, O> UserApplication<F, O> {
         Self { shared, workload, queries, spare_commands_used: Cell::new(0), types: PhantomData }
     }
 
-    pub(super) fn into_log(self) -> Script {
+    fn into_log(self) -> Script {
         let mut steps = std::mem::take(&mut self.shared.records().log);
         for command in steps.iter_mut().filter_map(Step::command_mut) {
             let generated =
@@ -175,19 +208,19 @@ impl<F, O> UserApplication<F, O> {
     }
 }
 
-impl<F: Replicated, O: Replicated> Application for UserApplication<F, O> {
-    type Machine = Adapter<F, F>;
-    type OldMachine = Adapter<O, F>;
+impl<F: Release, O: Release> Application for UserApplication<F, O> {
+    type Machine = Adapter<F>;
+    type OldMachine = Adapter<O>;
 
-    fn machine(&self) -> Adapter<F, F> {
+    fn machine(&self) -> Adapter<F> {
         Adapter::new(Arc::clone(&self.shared), false)
     }
 
-    fn old_machine(&self) -> Adapter<O, F> {
+    fn old_machine(&self) -> Adapter<O> {
         Adapter::new(Arc::clone(&self.shared), true)
     }
 
-    fn command(&self, op: &ClientOp, _word: u64) -> Request<F::Command, F> {
+    fn command(&self, op: &ClientOp, _word: u64) -> Command {
         let Workload { commands, spare_commands, .. } = &*self.workload;
         if let Some((_, command)) = commands.iter().find(|(key, _)| *key == (op.client, op.number))
         {
@@ -199,12 +232,12 @@ impl<F: Replicated, O: Replicated> Application for UserApplication<F, O> {
         Request::of(&spare_commands[used % spare_commands.len()])
     }
 
-    fn query(&self, _op: &ClientOp, word: u64) -> Option<Request<F::Query, F>> {
+    fn query(&self, _op: &ClientOp, word: u64) -> Option<Query> {
         let position = word.checked_rem(self.queries.len() as u64)?;
         self.queries.get(position as usize).map(Request::of)
     }
 
-    fn invariant(&self, adapter: &Adapter<F, F>) -> Result<(), String> {
+    fn invariant(&self, adapter: &Adapter<F>) -> Result<(), String> {
         adapter.check_invariants().map_err(|failure| failure.text)
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_core::rsm::{Reader, serde_format::Shape};
-use raft_runtime::{Applying, DiskResult, Format, Replicated, SessionId};
+use raft_runtime::{Applying, DiskResult, Format, Message, Replicated, Scope, SessionId};
 use tempfile::TempDir;
 
 use super::{
@@ -56,17 +56,28 @@ pub(super) struct Code {
     pub(super) is_on_disk: bool,
     pub(super) open: Open,
     pub(super) needs: fn(&Encoded) -> Checked<u32>,
+    pub(super) binds_to_session: fn(&Encoded) -> Checked<bool>,
+    pub(super) frees_space: fn(&Encoded) -> Checked<bool>,
+    pub(super) scope: fn(&Encoded) -> Checked<Scope>,
     state_shape: fn() -> Shape,
 }
 
 impl Code {
     pub(super) fn new<F: Format + Replicated>(open: Open) -> Self {
-        let needs = |command: &Encoded| {
-            let command = command.decode()?;
-            call("`needs`", || F::needs(&command))
-        };
-        let state_shape = || call("", F::state_shape).ok().flatten().unwrap_or_default();
-        Self { types: Types::of::<F>(), is_on_disk: F::IS_ON_DISK, open, needs, state_shape }
+        Self {
+            types: Types::of::<F>(),
+            is_on_disk: F::IS_ON_DISK,
+            open,
+            needs: |command| evaluate("`needs`", F::needs, command),
+            binds_to_session: |command| {
+                evaluate("`binds_to_session`", F::binds_to_session, command)
+            },
+            frees_space: |command| {
+                evaluate("`command_frees_space`", F::command_frees_space, command)
+            },
+            scope: |query| evaluate("`scope`", F::scope, query),
+            state_shape: || call("", F::state_shape).ok().flatten().unwrap_or_default(),
+        }
     }
 
     pub(super) const fn version(&self) -> u32 {
@@ -76,6 +87,12 @@ impl Code {
     pub(super) fn create(&self) -> Checked<Box<dyn Instance>> {
         (self.open)(None)
     }
+}
+
+/// Calls the associated function `name` of a state machine with a command or a query.
+fn evaluate<T: Message, R>(name: &str, function: fn(&T) -> R, request: &Encoded) -> Checked<R> {
+    let request = request.decode()?;
+    call(name, || function(&request))
 }
 
 /// The new code, and the old code if an upgrade is tested.

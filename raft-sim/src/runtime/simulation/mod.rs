@@ -5,7 +5,7 @@
 //! | `value`, `wire`, `sorted`, `exchange` | encode and compare the application's values |
 //! | `instance`, `in_memory`, `on_disk` | hide the type of the state machine |
 //! | `input`, `random`, `case` | generate a run |
-//! | `adapter`, `carried` | present the application to the system |
+//! | `adapter`, `carried`, `release` | present the application to the system |
 //! | `runner` | runs seeds and reports the first failure |
 //! | `script`, `run`, `deadlines`, `commits` | run the cluster's log on state machines alone |
 //! | `experiment`, `difference` | isolate and shrink a defect of the state machine |
@@ -27,6 +27,7 @@ mod input;
 mod instance;
 mod on_disk;
 mod random;
+mod release;
 mod run;
 mod runner;
 mod saved;
@@ -41,12 +42,12 @@ use std::{
 
 use proptest::strategy::Strategy;
 use raft_core::rsm::Serde;
-use raft_runtime::{DiskMachine, DiskResult, Format, OnDisk, Replicated};
+use raft_runtime::{DiskMachine, DiskResult, Format, Machine, OnDisk, Replicated};
 use serde::{Serialize, de::DeserializeOwned};
 
 pub use self::random::Random;
 use self::{
-    case::{Rollout, UserApplication},
+    case::{Execute, Rollout},
     in_memory::InMemory,
     input::{FromClosure, FromStrategy, Generator},
     instance::{Code, Inspection, Versions},
@@ -57,8 +58,6 @@ use self::{
 };
 use crate::{
     digest::Digest,
-    fuzz::guard,
-    runtime,
     story::{lines, words},
 };
 
@@ -77,6 +76,7 @@ pub struct Simulation<M, F = Serde<M>, Old = F> {
     inspection: Inspection<M>,
     /// The previous version, if an upgrade is tested.
     old: Option<Code>,
+    execute: Execute,
     commands: Option<Box<dyn Generator>>,
     queries: Option<Box<dyn Generator>>,
     formats: PhantomData<fn() -> (F, Old)>,
@@ -135,21 +135,30 @@ impl<M: DiskMachine> Simulation<M, OnDisk<M>> {
     }
 }
 
-impl<M, F> Simulation<M, F> {
+impl<M, F: Machine + 'static> Simulation<M, F> {
     fn of(new: impl Fn(Inspection<M>) -> Code + 'static) -> Self {
         Self {
             new: Box::new(new),
             inspection: Inspection::none(),
             old: None,
+            execute: case::without_upgrade::<F>(),
             commands: None,
             queries: None,
             formats: PhantomData,
         }
     }
 
-    fn with_old<Old>(self, old: Code) -> Simulation<M, F, Old> {
+    fn with_old<Old: Machine + 'static>(self, old: Code) -> Simulation<M, F, Old> {
         let Self { new, inspection, commands, queries, .. } = self;
-        Simulation { new, inspection, old: Some(old), commands, queries, formats: PhantomData }
+        Simulation {
+            new,
+            inspection,
+            old: Some(old),
+            execute: case::with_upgrade::<F, Old>(),
+            commands,
+            queries,
+            formats: PhantomData,
+        }
     }
 
     /// Like [`Simulation::upgrade_from`], for an old version that implements [`Format`] itself.
@@ -291,14 +300,7 @@ where
             can_roll_back: snapshot.is_ok_and(|snapshot| snapshot.version <= Old::VERSION),
             raises_version: F::VERSION > 1,
         };
-
-        let shared = versions.clone();
-        let execute = Arc::new(move |schedule: &_, workload, options: &_| {
-            let application = UserApplication::<F, Old>::new(shared.clone(), workload);
-            let run = || runtime::run(&application, schedule, options);
-            (guard::catch(run), application.into_log())
-        });
-        Runner { versions, execute, rollout }
+        Runner { versions, execute: self.execute, rollout }
     }
 }
 

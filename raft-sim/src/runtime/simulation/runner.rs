@@ -8,7 +8,7 @@ use std::{
 use raft_core::rsm::ImageError;
 
 use super::{
-    case::{self, Rollout, Workload},
+    case::{self, Execute, Rollout, Workload},
     explain::Explanation,
     input::{Generator, Generators},
     instance::Versions,
@@ -41,13 +41,6 @@ const NEEDS_CLUSTER: &str = "The state machines pass when they run this log with
     Check that `restore` replaces the whole state, that `query` changes nothing, and that `scope` \
     covers the keys that commands report. If so, this may be a bug in raft-runtime or in the \
     simulator; please report it with the file.";
-
-/// Runs a schedule on the calling thread. Returns the outcome or a panic, and the cluster's log.
-pub(super) type Execute = Arc<
-    dyn Fn(&Schedule, Arc<Workload>, &RunOptions) -> (Result<RunOutcome, String>, Script)
-        + Send
-        + Sync,
->;
 
 /// The parts of a simulation that several threads share.
 pub(super) struct Runner {
@@ -105,10 +98,11 @@ pub(super) struct Totals {
 impl Runner {
     fn run(&self, schedule: Schedule, workload: Arc<Workload>, options: RunOptions) -> ClusterRun {
         let job = {
-            let execute = Arc::clone(&self.execute);
+            let execute = self.execute;
+            let versions = self.versions.clone();
             let schedule = schedule.clone();
             let workload = Arc::clone(&workload);
-            move || execute(&schedule, workload, &options)
+            move || execute(&versions, &schedule, workload, &options)
         };
 
         let (outcome, log) = match watched::wait(job) {

@@ -1,6 +1,6 @@
 //! Values of the application's types, in a form that does not depend on the type.
 
-use std::any::type_name;
+use std::any::{TypeId, type_name};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use raft_core::rsm::serde_format::{Shape, value_digest};
@@ -155,6 +155,8 @@ impl Encoded {
 pub(super) struct ValueType {
     /// Decodes the bytes as this type, and encodes the result.
     pub(super) read: fn(Role, &Payload, Wire) -> Result<Checked<Encoded>, Undecodable>,
+    /// Decodes the bytes in which the cluster has carried a request of this type.
+    pub(super) read_request: fn(&[u8], Wire) -> Checked<Encoded>,
     pub(super) shape: fn() -> Shape,
     /// Returns whether the JSON is a value of this type, with exactly these names.
     pub(super) has_value: fn(&Value) -> bool,
@@ -172,6 +174,12 @@ impl ValueType {
                     Ok(value) => Ok(Encoded::of(&value?, wire)),
                     Err(panic) => Ok(Err(panic)),
                 }
+            },
+            read_request: |bytes, wire| {
+                let value: T = wire.decode(bytes).map_err(|error| {
+                    Cause::Unreadable.shown_by(format!("a request does not decode: {error}"))
+                })?;
+                Encoded::of(&value, wire)
             },
             has_value: |json| {
                 from_json::<T>(json).and_then(|value| json_of(&value)).as_ref() == Some(json)
@@ -211,6 +219,7 @@ impl Role {
 /// The types that one version of the application sends between processes.
 #[derive(Clone, Copy)]
 pub(super) struct Types {
+    pub(super) machine: TypeId,
     pub(super) version: u32,
     /// Whether postcard is the only encoding, for which servers compare the shapes of their types.
     pub(super) has_only_postcard: bool,
@@ -228,7 +237,13 @@ impl Types {
             ValueType::of::<F::Answer>(),
         ];
         let has_only_postcard = Wire::at::<F>(u32::MAX) == Wire::Postcard;
-        Self { version: F::VERSION, has_only_postcard, wire_at: Wire::at::<F>, by_role }
+        Self {
+            machine: TypeId::of::<F>(),
+            version: F::VERSION,
+            has_only_postcard,
+            wire_at: Wire::at::<F>,
+            by_role,
+        }
     }
 
     pub(super) const fn get(&self, role: Role) -> ValueType {
