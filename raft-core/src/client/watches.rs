@@ -165,10 +165,10 @@ impl<K> WatchTable<K> {
 
     /// Removes and returns the answered watches that can no longer expect a notification: those on
     /// a node for which `is_server_lost` returns true, and those on an unknown node.
-    pub(super) fn take_lost(&mut self, is_server_lost: impl Fn(NodeId) -> bool) -> Vec<u64> {
+    pub(super) fn take_lost(&mut self, is_server_lost: &dyn Fn(NodeId) -> bool) -> Vec<u64> {
         let mut numbers = Vec::new();
         self.by_server.retain(|server, armed| {
-            let is_lost = server.is_none_or(&is_server_lost);
+            let is_lost = server.is_none_or(is_server_lost);
             if is_lost {
                 numbers.extend(armed.iter());
             }

@@ -138,7 +138,7 @@ pub use self::serde::{Serde, serde_format};
 pub use boundary::Boundary;
 #[doc(hidden)]
 pub use checkpoint::{Checkpoint, Contents};
-pub(crate) use checkpoint::{Commit, Owner};
+pub(crate) use checkpoint::{Commit, Owner, Provisional};
 pub use checkpoint::{Database, DatabaseError, DatabaseEvent};
 pub use codec::{Codec, Reader};
 pub use comparison::{

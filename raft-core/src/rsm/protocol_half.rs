@@ -1,10 +1,7 @@
 //! The protocol half of a replica, which owns the Raft node and keeps running however slow the
 //! state machine is.
 
-use alloc::{
-    collections::{BTreeMap, VecDeque},
-    vec::Vec,
-};
+use alloc::{collections::VecDeque, vec::Vec};
 use core::fmt;
 
 use bytes::Bytes;
@@ -33,6 +30,7 @@ use crate::{
     Accepted, Bootstrap, BootstrapError, Change, ChangeError, ConfigChange, Input, Instant,
     LogIndex, Node, OperationTicket, Output, Proposal, ProposeError, ReadError, ReadRequest,
     ReadTicket, Rejected, Role, TakeSnapshotError, Term, Ticket, TransferError, TransferRequest,
+    base::sorted_queue::SortedQueue,
     driver::Step,
     message::{AppendEntries, Message},
 };
@@ -116,7 +114,7 @@ impl core::error::Error for WriteError {}
 /// [`ProtocolHalf::report`].
 pub struct ProtocolHalf<M: Format> {
     pub(super) node: RecordedNode,
-    queries: BTreeMap<ReadTicket, PendingQuery<M>>,
+    queries: SortedQueue<ReadTicket, PendingQuery<M::Query>>,
     /// The number of queries passed to the state machine.
     queries_sent: u64,
     /// The number of queries that the state machine has completed.
@@ -147,8 +145,8 @@ pub struct ProtocolHalf<M: Format> {
 }
 
 /// The query of a read that the node has not confirmed yet.
-struct PendingQuery<M: Format> {
-    query: M::Query,
+struct PendingQuery<Q> {
+    query: Q,
     watch: Option<WatchRequest>,
 }
 
@@ -156,7 +154,7 @@ impl<M: Format> ProtocolHalf<M> {
     pub(super) const fn new(node: Node, now: Instant) -> Self {
         Self {
             node: RecordedNode::new(node),
-            queries: BTreeMap::new(),
+            queries: SortedQueue::new(),
             queries_sent: 0,
             queries_done: 0,
             restored_at: LogIndex::ZERO,
@@ -501,7 +499,7 @@ impl<M: Format> ProtocolHalf<M> {
 
     /// Prevents the reads that are not ready yet from arming `watch`.
     pub(super) fn cancel_arming(&mut self, watch: WatchId) {
-        for pending in self.queries.values_mut() {
+        for (_, pending) in self.queries.iter_mut() {
             if pending.watch.is_some_and(|request| request.id() == watch) {
                 pending.watch = None;
             }

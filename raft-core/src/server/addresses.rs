@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use super::{Server, Todo};
 use crate::{
-    NodeId,
+    Node, NodeId,
     client::protocol::{Book, Frame},
     rsm::Format,
 };
@@ -13,34 +13,39 @@ use crate::{
 /// connections.
 const NODES_MAX: usize = 64;
 
-impl<M: Format, C: Clone> Server<M, C> {
-    /// Merges the `received` addresses into the address book, and forwards new nodes to the peers
-    /// that were already known.
+/// The address that each node last reported for itself.
+#[derive(Default)]
+pub(super) struct OwnAddresses(Book);
+
+impl OwnAddresses {
+    /// Merges the addresses that were `received` from the node `from` into `book`. Returns the
+    /// earlier book.
     ///
     /// `is_listed` returns whether the sender considers a node a member. When the book is full, the
     /// address of a member or of the sender replaces that of a non-member, such as a removed node.
-    pub(super) fn merge_addresses(
+    fn merge(
         &mut self,
+        book: &mut Book,
+        local: &Node,
         from: NodeId,
         received: Book,
-        is_listed: impl Fn(NodeId) -> bool,
-    ) {
-        let before = self.hello.book.clone();
-        let members = self.node().configuration_in_force_ref().members();
-        let me = self.node().id();
+        is_listed: &dyn Fn(NodeId) -> bool,
+    ) -> Book {
+        let before = book.clone();
+        let members = local.configuration_in_force_ref().members();
+        let me = local.id();
         let is_needed =
             |node| node == me || node == from || members.contains(&node) || is_listed(node);
 
         // Override a known address only if the node reports that it has moved, because the existing
         // route may be the one that works from here.
         if let Some(address) = received.get(&from) {
-            let previous = self.own_addresses.insert(from, address.clone());
+            let previous = self.0.insert(from, address.clone());
             if previous.is_some_and(|previous| previous != *address) {
-                self.hello.book.insert(from, address.clone());
+                book.insert(from, address.clone());
             }
         }
 
-        let book = &mut self.hello.book;
         for (node, address) in received {
             if book.len() >= NODES_MAX && !book.contains_key(&node) && is_needed(node) {
                 // Ids usually grow, so the lowest is the least likely to be about to join.
@@ -53,13 +58,33 @@ impl<M: Format, C: Clone> Server<M, C> {
                 book.entry(node).or_insert(address);
             }
         }
-        self.own_addresses.retain(|node, _| book.contains_key(node));
+        self.0.retain(|node, _| book.contains_key(node));
+        before
+    }
+}
+
+/// Returns the nodes that were known `before`, if `book` has gained a node that they must learn of.
+fn nodes_to_notify(before: Book, book: &Book) -> Vec<NodeId> {
+    if book.keys().all(|node| before.contains_key(node)) {
+        return Vec::new();
+    }
+    before.into_keys().filter(|node| book.contains_key(node)).collect()
+}
+
+impl<M: Format, C: Clone> Server<M, C> {
+    /// Merges the `received` addresses into the address book, and forwards new nodes to the peers
+    /// that were already known. `is_listed` returns whether the sender considers a node a member.
+    pub(super) fn merge_addresses(
+        &mut self,
+        from: NodeId,
+        received: Book,
+        is_listed: &dyn Fn(NodeId) -> bool,
+    ) {
+        let book = &mut self.hello.book;
+        let before = self.own_addresses.merge(book, self.replica.node(), from, received, is_listed);
 
         self.is_hello_stale |= before != self.hello.book;
-        if self.hello.book.keys().any(|node| !before.contains_key(node)) {
-            let known = before.into_keys().filter(|node| self.hello.book.contains_key(node));
-            self.share_book(known.collect());
-        }
+        self.share_book(nodes_to_notify(before, &self.hello.book));
     }
 
     /// If the address book is full, sends it to all members, which may have had no room for a

@@ -26,6 +26,35 @@ pub(super) struct PendingBootstrap {
     pub(super) report_at: Instant,
 }
 
+impl PendingBootstrap {
+    /// Returns the nodes that have not responded, if it is time to log them again, and schedules the
+    /// next report.
+    fn poll_missing(&mut self, now: Instant) -> Option<String> {
+        if now < self.report_at {
+            return None;
+        }
+        self.report_at = now.plus(REPORT_INTERVAL_NS);
+
+        let missing = self.disks.iter().filter(|(_, disk)| disk.is_none());
+        let missing: Vec<String> = missing.map(|(node, _)| node.to_string()).collect();
+        (!missing.is_empty()).then(|| missing.join(", "))
+    }
+
+    fn is_ready(&self) -> bool {
+        self.disks.values().all(Option::is_some)
+    }
+
+    /// Returns the arguments of the bootstrap, whose members are the nodes that have responded.
+    fn finish(self) -> Result<Bootstrap, Halted> {
+        let Self { mut initial, disks, .. } = self;
+        let disks = disks.into_iter().filter_map(|(node, disk)| Some((node, disk?)));
+        let members = Configuration::with_lives(disks);
+        initial.configuration =
+            members.map_err(|_| Halted::Founding(BootstrapError::InvalidConfig(Unfit::Blank)))?;
+        Ok(initial)
+    }
+}
+
 impl<M: Format, C: Clone> Server<M, C> {
     /// Bootstraps a group whose voters are all the nodes in the address book. Call this on each of
     /// those nodes.
@@ -75,31 +104,18 @@ impl<M: Format, C: Clone> Server<M, C> {
         }
     }
 
-    /// Returns the nodes that the bootstrap still waits for, if it is time to log them again, and
-    /// schedules the next report.
+    /// Returns the nodes that the bootstrap still waits for, if it is time to log them again.
     pub(super) fn poll_missing_members(&mut self, now: Instant) -> Option<String> {
-        let bootstrap = self.bootstrap.as_mut().filter(|bootstrap| bootstrap.report_at <= now)?;
-        bootstrap.report_at = now.plus(REPORT_INTERVAL_NS);
-
-        let missing = bootstrap.disks.iter().filter(|(_, disk)| disk.is_none());
-        let missing: Vec<String> = missing.map(|(node, _)| node.to_string()).collect();
-        (!missing.is_empty()).then(|| missing.join(", "))
+        self.bootstrap.as_mut()?.poll_missing(now)
     }
 
     /// Bootstraps the group once all incarnations are known. Returns whether the wait has ended.
     pub(super) fn bootstrap_if_ready(&mut self, now: Instant) -> Result<bool, Halted> {
-        let is_ready = |pending: &mut PendingBootstrap| pending.disks.values().all(Option::is_some);
-        let Some(PendingBootstrap { mut initial, disks, .. }) = self.bootstrap.take_if(is_ready)
-        else {
+        let Some(pending) = self.bootstrap.take_if(|pending| pending.is_ready()) else {
             return Ok(false);
         };
 
-        let disks = disks.into_iter().filter_map(|(node, disk)| Some((node, disk?)));
-        let members = Configuration::with_lives(disks);
-        initial.configuration =
-            members.map_err(|_| Halted::Founding(BootstrapError::InvalidConfig(Unfit::Blank)))?;
-
-        match self.replica.bootstrap(now, initial) {
+        match self.replica.bootstrap(now, pending.finish()?) {
             // The other nodes may have bootstrapped first and contacted this one, in which case it
             // joins through them.
             Ok(_) | Err(BootstrapError::NotEmpty(_) | BootstrapError::AlreadyBootstrapped) => {

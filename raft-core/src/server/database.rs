@@ -2,11 +2,13 @@
 
 use alloc::string::ToString;
 
+use bytes::Bytes;
+
 use super::{Folder, pieces::FilePieces};
 use crate::{
     Incarnation, Options, StageId,
     driver::{Journal, SnapshotFile},
-    rsm::{Commit, Contents, Database, DatabaseError, Format, Owner, StartError},
+    rsm::{Commit, Contents, Database, DatabaseError, Format, Owner, Provisional, StartError},
 };
 
 /// The file that reverts a provisional commit. No journal refers to it, so a server removes it as
@@ -16,6 +18,32 @@ pub const UNDO_FILE: SnapshotFile = SnapshotFile(StageId(u64::MAX));
 /// The default payload between two checkpoints. It bounds the size of a transaction, and the part
 /// of the log that is applied again after a restart.
 const CHECKPOINT_BYTES: u64 = 16 << 20;
+
+/// The database of a state machine, whatever the type of that state machine.
+pub(super) trait DiskState {
+    fn database(&mut self) -> Option<&mut dyn Database>;
+
+    /// Returns to the commit before `provisional`, whose export is `undo`.
+    fn revert(
+        &mut self,
+        provisional: &Provisional,
+        undo: &mut dyn Iterator<Item = Bytes>,
+    ) -> Result<(), DatabaseError>;
+}
+
+impl<M: Format> DiskState for M {
+    fn database(&mut self) -> Option<&mut dyn Database> {
+        self.on_disk_database()
+    }
+
+    fn revert(
+        &mut self,
+        provisional: &Provisional,
+        undo: &mut dyn Iterator<Item = Bytes>,
+    ) -> Result<(), DatabaseError> {
+        provisional.revert(self, undo)
+    }
+}
 
 /// A state machine that a start takes as late as possible. Only its database is needed earlier.
 pub(super) trait Source<M> {
@@ -79,7 +107,20 @@ pub(super) fn adjust_options(options: &mut Options) {
 /// Returns an error if `directory` or the database fails, or if the database does not match the
 /// log.
 pub fn resume_database<M: Format, F: Folder>(
-    mut machine: Option<&mut M>,
+    machine: Option<&mut M>,
+    journal: &mut Journal,
+    predecessors: &[Incarnation],
+    directory: &mut F,
+) -> Result<Contents, F::Error> {
+    resume(machine.map(erase), journal, predecessors, directory)
+}
+
+pub(super) fn erase<M: Format>(machine: &mut M) -> &mut dyn DiskState {
+    machine
+}
+
+pub(super) fn resume<F: Folder>(
+    mut machine: Option<&mut (dyn DiskState + '_)>,
     journal: &mut Journal,
     predecessors: &[Incarnation],
     directory: &mut F,
@@ -88,18 +129,18 @@ pub fn resume_database<M: Format, F: Folder>(
         revert(*machine, Owner::of(journal.log().hard_state()), directory)?;
     }
 
-    let database = machine.and_then(M::on_disk_database);
+    let database = machine.and_then(DiskState::database);
     Ok(reconcile(database, journal, predecessors).map_err(StartError::from)?)
 }
 
 /// Reverts the latest commit of `machine` if it is a provisional one of `owner`. The undo file may
 /// be removed afterwards.
-fn revert<M: Format, F: Folder>(
-    machine: &mut M,
+fn revert<F: Folder>(
+    machine: &mut dyn DiskState,
     owner: Owner,
     directory: &mut F,
 ) -> Result<(), F::Error> {
-    let Some(database) = machine.on_disk_database() else { return Ok(()) };
+    let Some(database) = machine.database() else { return Ok(()) };
     if directory.read_piece(&UNDO_FILE.to_string(), 0)?.is_empty() {
         return Ok(());
     }
@@ -110,7 +151,7 @@ fn revert<M: Format, F: Folder>(
                 return Err(StartError::from(DatabaseError::NotReverted).into());
             }
             let mut pieces = FilePieces::new(directory, UNDO_FILE);
-            let reverted = provisional.revert(machine, &mut pieces);
+            let reverted = machine.revert(&provisional, &mut pieces);
             pieces.finish()?;
             reverted
         }

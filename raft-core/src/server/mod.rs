@@ -21,7 +21,7 @@ mod work;
 
 use alloc::{
     boxed::Box,
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     format,
     string::{String, ToString},
     vec::Vec,
@@ -33,12 +33,13 @@ use crate::{
     chunk::ChunkMessage,
     client::{
         RequestHandler, Tag,
-        protocol::{Book, Frame, FrameOf, Hello},
+        protocol::{Frame, FrameOf, Hello},
     },
     driver::{DriverError, Journal, SnapshotFile, TransferOutput, Transfers},
     rsm::{DatabaseEvent, Event, Format, ProtocolHalf, Work},
     wire,
 };
+use addresses::OwnAddresses;
 use bootstrap::PendingBootstrap;
 #[doc(hidden)]
 pub use database::{UNDO_FILE, resume_database};
@@ -127,8 +128,7 @@ pub struct Server<M: Format, C> {
     exports: Option<Box<Exports>>,
     peers: wire::Peers,
     hello: Hello,
-    /// The address that each node last reported for itself.
-    own_addresses: Book,
+    own_addresses: OwnAddresses,
     /// Whether the greeting must be emitted even if the term has not changed.
     is_hello_stale: bool,
     bootstrap: Option<PendingBootstrap>,
@@ -394,11 +394,7 @@ impl<M: Format, C: Clone> Server<M, C> {
     /// # Errors
     /// Returns [`Halted`] if the server cannot continue.
     pub fn poll(&mut self, now: Instant) -> Result<Option<Todo<M, C>>, Halted> {
-        let node = self.replica.node();
-        self.transfers.cancel_for_removed(now, |to| {
-            !node.configuration_in_force_ref().is_member(to)
-                && node.peers().all(|progress| progress.peer != to)
-        });
+        cancel_transfers_to_removed(&mut self.transfers, now, self.replica.node());
 
         loop {
             let term = self.node().term();
@@ -468,24 +464,13 @@ impl<M: Format, C: Clone> Server<M, C> {
         self.todo.push_back(Todo::Say(line));
     }
 
-    /// Returns the disk incarnation that this server knows for `node`, which may be itself, or 0 if
-    /// unknown.
-    fn disk_of(&self, node: NodeId) -> Incarnation {
-        let own = self.journal.log().hard_state();
-        if own.node == node {
-            own.incarnation
-        } else {
-            self.node().configuration_in_force_ref().incarnation(node)
-        }
+    fn disk_of(&self, id: NodeId) -> Incarnation {
+        known_disk(self.node(), &self.journal, id)
     }
 
     fn update_hello(&mut self) {
-        let me = self.node().id();
-        let mut known = self.node().configuration_in_force_ref().members();
-        known.push(me);
-
-        self.hello.disks = known.into_iter().map(|node| (node, self.disk_of(node))).collect();
-        self.hello.node = Some(me);
+        self.hello.disks = known_disks(self.node(), &self.journal);
+        self.hello.node = Some(self.node().id());
         self.hello.term = self.node().term();
         self.is_hello_stale = false;
     }
@@ -493,12 +478,12 @@ impl<M: Format, C: Clone> Server<M, C> {
     fn on_peer_frame(&mut self, now: Instant, from: NodeId, frame: FrameOf<M>) {
         match frame {
             Frame::Hello(Hello { book, disks, term, .. }) => {
-                self.merge_addresses(from, book, |node| disks.contains_key(&node));
+                self.merge_addresses(from, book, &|node| disks.contains_key(&node));
                 if self.node().configuration_in_force_ref().is_blank() {
                     self.learn_incarnations(from, &disks, term > self.bootstrap_term());
                 }
             }
-            Frame::Book(book) => self.merge_addresses(from, book, |_| false),
+            Frame::Book(book) => self.merge_addresses(from, book, &|_| false),
             Frame::Raft(bytes) => match self.peers.decode(bytes) {
                 Ok(decoded) => {
                     // The node trusts the `from` field, so drop envelopes that do not match the
@@ -650,4 +635,25 @@ impl<M: Format, C: Clone> Server<M, C> {
             }
         }
     }
+}
+
+/// Returns the disk incarnation that `node` knows for `id`, which may be itself, or 0 if unknown.
+fn known_disk(node: &Node, journal: &Journal, id: NodeId) -> Incarnation {
+    let own = journal.log().hard_state();
+    if own.node == id { own.incarnation } else { node.configuration_in_force_ref().incarnation(id) }
+}
+
+/// Returns the disk incarnations that `node` knows for the members and for itself.
+fn known_disks(node: &Node, journal: &Journal) -> BTreeMap<NodeId, Incarnation> {
+    let mut known = node.configuration_in_force_ref().members();
+    known.push(node.id());
+    known.into_iter().map(|id| (id, known_disk(node, journal, id))).collect()
+}
+
+#[inline]
+fn cancel_transfers_to_removed(transfers: &mut Transfers, now: Instant, node: &Node) {
+    transfers.cancel_for_removed(now, |to| {
+        !node.configuration_in_force_ref().is_member(to)
+            && node.peers().all(|progress| progress.peer != to)
+    });
 }

@@ -1,18 +1,17 @@
 //! The start of a server from its journal and data directory.
 
-use alloc::{boxed::Box, collections::VecDeque, format};
+use alloc::{boxed::Box, collections::VecDeque, format, string::String, vec::Vec};
 
 use super::{
-    Counters, Downloads, Duplicates, Folder, NOTE_FILE, Server, Todo, database, operate,
-    pieces::FilePieces, resume_database,
+    Counters, Downloads, Duplicates, Folder, NOTE_FILE, OwnAddresses, Server,
+    database::{self, DiskState},
+    operate,
+    pieces::FilePieces,
 };
 use crate::{
     Boot, BootId, Incarnation, Instant, Options,
     chunk::{ChunkOptions, Partial},
-    client::{
-        RequestHandler,
-        protocol::{Book, Hello},
-    },
+    client::{RequestHandler, protocol::Hello},
     driver::{DriverError, Journal, SnapshotFile, Transfers},
     rsm::{Contents, Format, MachineHalf, Replica},
     wire,
@@ -92,18 +91,9 @@ impl<M: Format, C: Clone> Server<M, C> {
         predecessors: &[Incarnation],
         directory: &mut F,
     ) -> Result<(Self, MachineHalf<M>), F::Error> {
-        let partial = scan_directory(&mut journal, directory)?;
-        let mut todo = VecDeque::new();
-        let (contents, snapshot_file) =
-            choose_state(&mut machine, &mut journal, predecessors, directory, &mut todo)?;
-
-        // Persist the boot id before the node uses it.
-        if let Some(batch) = journal.next_batch() {
-            directory.write(&batch)?;
-            let _no_reports_yet = journal.synced(batch)?;
-        }
-        let boot = journal.boot()?;
-        let transfers = new_transfers(&mut journal, boot.boot_id, partial)?;
+        let on_disk = machine.on_disk().map(database::erase);
+        let Prepared { contents, snapshot_file, boot, transfers, warnings } =
+            prepare(on_disk, &mut journal, predecessors, directory)?;
 
         adjust_options::<M>(&mut options, frame_bytes_max);
         let body_bytes_max = frame_bytes_max.saturating_sub(HEADER_BYTES);
@@ -125,7 +115,7 @@ impl<M: Format, C: Clone> Server<M, C> {
             exports: M::IS_ON_DISK.then(Box::default),
             peers,
             hello,
-            own_addresses: Book::new(),
+            own_addresses: OwnAddresses::default(),
             is_hello_stale: false,
             bootstrap: None,
             loading: None,
@@ -133,17 +123,52 @@ impl<M: Format, C: Clone> Server<M, C> {
             needs_replacement: false,
             snapshot_failure: None,
             discards: 0,
-            todo,
+            todo: VecDeque::new(),
             counters: Counters::default(),
             piece_bytes_max: operate::PIECE_BYTES_MAX.min(frame_bytes_max / 2).max(1),
             is_full: false,
             emits_messages: false,
             retires_by: None,
         };
+        for line in warnings {
+            server.log(line);
+        }
         server.update_hello();
         server.is_hello_stale = true; // The first greeting has not been emitted yet.
         Ok((server, machine))
     }
+}
+
+/// The parts of a start that do not depend on the type of the state machine.
+struct Prepared {
+    contents: Contents,
+    /// The snapshot to load, if the contents of the database do not suffice.
+    snapshot_file: Option<SnapshotFile>,
+    boot: Boot,
+    transfers: Transfers,
+    warnings: Vec<String>,
+}
+
+/// Chooses the state to start from, and begins a new boot.
+fn prepare<F: Folder>(
+    on_disk: Option<&mut dyn DiskState>,
+    journal: &mut Journal,
+    predecessors: &[Incarnation],
+    directory: &mut F,
+) -> Result<Prepared, F::Error> {
+    let partial = scan_directory(journal, directory)?;
+    let mut warnings = Vec::new();
+    let (contents, snapshot_file) =
+        choose_state(on_disk, journal, predecessors, directory, &mut warnings)?;
+
+    // Persist the boot id before the node uses it.
+    if let Some(batch) = journal.next_batch() {
+        directory.write(&batch)?;
+        let _no_reports_yet = journal.synced(batch)?;
+    }
+    let boot = journal.boot()?;
+    let transfers = new_transfers(journal, boot.boot_id, partial)?;
+    Ok(Prepared { contents, snapshot_file, boot, transfers, warnings })
 }
 
 /// Reports the existing files to the journal. Returns the snapshot that an earlier boot received in
@@ -167,16 +192,16 @@ fn scan_directory<F: Folder>(
 }
 
 /// Returns the contents of the database, and the snapshot file to load if they do not suffice.
-/// Corrupt snapshots are skipped, each with a log line in `todo`.
-fn choose_state<M: Format, C, F: Folder>(
-    machine: &mut impl database::Source<M>,
+/// Corrupt snapshots are skipped, each with a log line in `warnings`.
+fn choose_state<F: Folder>(
+    mut on_disk: Option<&mut dyn DiskState>,
     journal: &mut Journal,
     predecessors: &[Incarnation],
     directory: &mut F,
-    todo: &mut VecDeque<Todo<M, C>>,
+    warnings: &mut Vec<String>,
 ) -> Result<(Contents, Option<SnapshotFile>), F::Error> {
     loop {
-        let contents = resume_database(machine.on_disk(), journal, predecessors, directory)?;
+        let contents = database::resume(on_disk.as_deref_mut(), journal, predecessors, directory)?;
         if matches!(contents, Contents::Own(_)) {
             return Ok((contents, None));
         }
@@ -191,8 +216,7 @@ fn choose_state<M: Format, C, F: Folder>(
         }
 
         journal.snapshot_is_damaged()?;
-        let line = format!("snapshot file {file} is missing or corrupt; starting without it");
-        todo.push_back(Todo::Say(line));
+        warnings.push(format!("snapshot file {file} is missing or corrupt; starting without it"));
     }
 }
 

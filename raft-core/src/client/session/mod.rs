@@ -239,7 +239,7 @@ where
     /// Reports that watch notifications from server `from` may have been lost, so the watches
     /// registered there fire with `LeaderChanged`. Pending requests are not affected.
     pub fn disconnected(&mut self, from: NodeId) {
-        self.leader_changed(|at| at == from);
+        self.leader_changed(&|at| at == from);
         self.on_connection_failed();
     }
 
@@ -311,7 +311,7 @@ where
             && is_write
             && !self.watches.is_empty()
         {
-            self.leader_changed(|at| at != leader);
+            self.leader_changed(&|at| at != leader);
         }
 
         // Finish the request now, while the answering server is known. If the request was a watch,

@@ -139,7 +139,7 @@ where
         }
     }
 
-    pub(super) fn leader_changed(&mut self, is_lost: impl Fn(NodeId) -> bool) {
+    pub(super) fn leader_changed(&mut self, is_lost: &dyn Fn(NodeId) -> bool) {
         for watch in self.watches.take_lost(is_lost) {
             // The server may still lead, for example if only the connection broke.
             self.cancel_at_leader(watch);
@@ -185,7 +185,7 @@ where
     /// do so.
     pub(super) fn end_watches(&mut self) {
         let State::Ended(ended) = self.state else { return };
-        for watch in self.watches.take_lost(|_| true) {
+        for watch in self.watches.take_lost(&|_| true) {
             let fired = Fired::SessionEnded(ended);
             self.actions.push_back(SessionAction::Fired { watch, fired });
         }
