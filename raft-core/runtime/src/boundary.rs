@@ -20,12 +20,15 @@ pub(crate) struct Panic(pub(crate) String);
 
 /// Runs `call`, and returns its panic as an error.
 pub(crate) fn contain<T>(call: impl FnOnce() -> T) -> Result<T, Panic> {
-    catch_unwind(AssertUnwindSafe(call)).map_err(|payload| Panic(message(&*payload).into()))
+    catch_unwind(AssertUnwindSafe(call)).map_err(Panic::of)
 }
 
-fn message(payload: &(dyn Any + Send)) -> &str {
-    let formatted = payload.downcast_ref::<String>().map(String::as_str);
-    formatted.or_else(|| payload.downcast_ref::<&str>().copied()).unwrap_or("no message")
+impl Panic {
+    fn of(payload: Box<dyn Any + Send>) -> Self {
+        let formatted = payload.downcast_ref::<String>().map(String::as_str);
+        let message = formatted.or_else(|| payload.downcast_ref::<&str>().copied());
+        Self(message.unwrap_or("no message").into())
+    }
 }
 
 impl From<Panic> for Never {

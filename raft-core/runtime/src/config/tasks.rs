@@ -5,10 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use raft_core::rsm::Format;
-
 use super::Config;
-use crate::{Backup, Error, Maintenance, Result};
+use crate::{Backup, Error, GroupMachine, Maintenance, Result};
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Task {
@@ -87,28 +85,29 @@ impl Task {
     }
 
     /// Carries out the subcommand, and prints its result.
-    pub(crate) fn run<F: Format + Send>(self, mut config: Config, machine: F) -> Result<()> {
+    pub(crate) fn run(self, mut config: Config, machine: GroupMachine) -> Result<()> {
         let maintenance = self.prepare(&mut config);
         let dir = config.directory();
 
         let result = match self {
             Self::Backup { file, .. } => {
-                describe_backup(&file, maintenance.backup(&dir, &file, machine)?)
+                describe_backup(&file, maintenance.backup_with(&dir, &file, |_| Ok(machine))?)
             }
             Self::Verify { file, .. } => {
-                let backup = maintenance.verify_with(&file, machine)?;
-                let import = if F::IS_ON_DISK { "; only a restore tests the import" } else { "" };
+                let import =
+                    if machine.is_on_disk() { "; only a restore tests the import" } else { "" };
+                let backup = maintenance.verify_with_any(&file, machine)?;
                 format!("{} is intact: {backup}{import}", file.display())
             }
             Self::Restore(RestoreArgs { file, .. }) => {
-                maintenance.verify_with(&file, machine)?;
+                maintenance.verify_with_any(&file, machine)?;
                 maintenance.restore(file, dir)?.to_string()
             }
             Self::Recover { args, .. } if args.dry_run => {
                 maintenance.plan_recovery(&args.directories)?.to_string()
             }
             Self::Recover { args, .. } => {
-                maintenance.recover(&args.directories, machine)?.to_string()
+                maintenance.recover_with(&args.directories, |_| Ok(machine))?.to_string()
             }
         };
         print(&result)

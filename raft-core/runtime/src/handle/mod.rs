@@ -35,6 +35,7 @@ use crate::{
         call::{CallOptions, Effect, Pending},
         link::Link,
         messages::Request,
+        port::Port,
     },
 };
 
@@ -55,7 +56,7 @@ impl<M: Replicated> Handle<M> {
     }
 
     #[cfg(feature = "io")]
-    pub(crate) fn port(&self) -> &crate::request::port::Port {
+    pub(crate) fn port(&self) -> &Port {
         &self.0.port
     }
 
@@ -114,14 +115,12 @@ impl<M: Replicated> Handle<M> {
     /// Waits until a server has been reached. Unlike other calls, this one fails as soon as each
     /// address has failed once, so that a command-line tool can report a wrong address quickly.
     pub fn connected(&self) -> Call<()> {
-        let port = self.0.port.clone();
-        Call::steps(|timeout| async move { port.servers(timeout, true).await.map(drop) })
+        connected(self.0.port.clone())
     }
 
     /// Waits for `duration`. This works on any executor, and uses virtual time in a simulation.
     pub fn sleep(&self, duration: Duration) -> Call<()> {
-        let port = self.0.port.clone();
-        self.0.port.wait_for(async move { port.sleep(duration).await.map(drop) })
+        sleep(&self.0.port, duration)
     }
 
     /// Shuts down the server or client, for all clones of this handle.
@@ -131,12 +130,7 @@ impl<M: Replicated> Handle<M> {
     ///
     /// On a handle from a [`Runtime`], this closes only the handle and its replica.
     pub fn shutdown(&self) -> Call<()> {
-        let port = self.0.port.clone();
-        Call::steps(|timeout| async move {
-            port.shut_down();
-            let stopped = port.within(timeout.if_set(), port.clone().stopped()).await;
-            stopped.map_err(|_| Error::Unknown("the shutdown has not finished yet".into()))?
-        })
+        shutdown(self.0.port.clone())
     }
 
     /// Waits until the server or client has stopped. Fails with the cause if it stopped because of
@@ -144,6 +138,25 @@ impl<M: Replicated> Handle<M> {
     pub fn stopped(&self) -> Call<()> {
         self.0.port.wait_for(self.0.port.clone().stopped())
     }
+}
+
+// These calls are outside `Handle`, so that they are not compiled again for each state machine.
+
+fn connected(port: Port) -> Call<()> {
+    Call::steps(|timeout| async move { port.servers(timeout, true).await.map(drop) })
+}
+
+fn sleep(port: &Port, duration: Duration) -> Call<()> {
+    let sleeper = port.clone();
+    port.wait_for(async move { sleeper.sleep(duration).await.map(drop) })
+}
+
+fn shutdown(port: Port) -> Call<()> {
+    Call::steps(|timeout| async move {
+        port.shut_down();
+        let stopped = port.within(timeout.if_set(), port.clone().stopped()).await;
+        stopped.map_err(|_| Error::Unknown("the shutdown has not finished yet".into()))?
+    })
 }
 
 impl<M: Machine> Clone for Handle<M> {

@@ -1,7 +1,8 @@
 //! Serializing the state that a stopped node has after its whole log.
 
+use bytes::Bytes;
 use raft_core::{
-    LogIndex, SnapshotMeta,
+    Incarnation, LogIndex, SnapshotMeta,
     rsm::{DatabaseError, Format, Image, Replay},
     server::UNDO_FILE,
 };
@@ -10,22 +11,25 @@ use crate::{
     Error, Result,
     boundary::contain,
     engine::{recorded_for_group, recorded_incarnations, recorded_types},
-    store::{Stopped, StoreError},
+    store::{RecordedTypes, Stopped, StoreError},
 };
+
+/// The serialized form of a state.
+pub(super) type Pieces<'a> = &'a mut dyn Iterator<Item = Bytes>;
+
+/// Stores a snapshot of a node, and returns its complete metadata.
+pub(super) type WriteSnapshot<'a> =
+    &'a mut dyn FnMut(&Stopped<'_>, SnapshotMeta, Pieces<'_>) -> Result<SnapshotMeta>;
 
 /// Applies the whole log of `node`, and passes the state to `write` as a snapshot for `index`.
 /// Afterwards, a database has the same contents as before.
-pub(super) fn capture<F: Format, T>(
+pub(super) fn capture<F: Format>(
     node: &mut Stopped<'_>,
     machine: F,
     index: LogIndex,
-    write: impl FnOnce(&Stopped<'_>, SnapshotMeta, &mut Image<F>) -> Result<T>,
-) -> Result<T> {
-    let host_record = node.host_record.as_deref();
-    let (types, predecessors) = match &node.group_record {
-        Some(record) => recorded_for_group(record.clone())?,
-        None => (recorded_types(host_record), recorded_incarnations(host_record)),
-    };
+    write: WriteSnapshot<'_>,
+) -> Result<SnapshotMeta> {
+    let (types, predecessors) = recorded(node)?;
     let mut replay = node.replay(machine, &types, &predecessors)?;
 
     if !F::IS_ON_DISK {
@@ -43,14 +47,26 @@ pub(super) fn capture<F: Format, T>(
     Ok(written)
 }
 
-fn export<F: Format, T>(
+/// Returns the types that have last run `node`, and the incarnations whose database it may replace.
+fn recorded(node: &Stopped<'_>) -> Result<(RecordedTypes, Vec<Incarnation>)> {
+    let host_record = node.host_record.as_deref();
+    match &node.group_record {
+        Some(record) => recorded_for_group(record.clone()),
+        None => Ok((recorded_types(host_record), recorded_incarnations(host_record))),
+    }
+}
+
+fn save_undo(node: &Stopped<'_>, undo: Pieces<'_>) -> Result<(), StoreError> {
+    node.stage(UNDO_FILE, undo.map(Ok)).map(drop)
+}
+
+fn export<F: Format>(
     node: &Stopped<'_>,
     replay: &mut Replay<F>,
     index: LogIndex,
-    write: impl FnOnce(&Stopped<'_>, SnapshotMeta, &mut Image<F>) -> Result<T>,
-) -> Result<T> {
-    let save_undo = |undo: &mut Image<F>| node.stage(UNDO_FILE, undo.map(Ok)).map(drop);
-    let (meta, mut image) = replay.export(index, save_undo)?;
+    write: WriteSnapshot<'_>,
+) -> Result<SnapshotMeta> {
+    let (meta, mut image) = replay.export(index, |undo: &mut Image<F>| save_undo(node, undo))?;
     let written = write(node, meta, &mut image)?;
 
     // The pieces of a failed export end early, which `write` does not notice.

@@ -66,7 +66,7 @@ impl Maintenance {
             let GroupMachine(machine) = machine(name, disk.node)?;
             hosts[*host].select(*id)?;
             out.file.write_all(&archive_label(name)).map_err(cannot_write)?;
-            machine.back_up(&mut hosts[*host], &mut out)?;
+            super::write_replica(machine, &mut hosts[*host], &mut out)?;
         }
 
         let archive = hosts.iter().find_map(|host| host.archive().transpose()).transpose()?;

@@ -1,10 +1,10 @@
-//! The state machines of named groups, without their types.
+//! State machines without their types, so that most of maintenance is compiled only once.
 
 use std::fmt;
 
-use raft_core::{SnapshotMeta, rsm::Format};
+use raft_core::{LogIndex, SnapshotMeta, rsm::Format};
 
-use super::{file::BackupFile, recover::Plan, write_replica};
+use super::capture::{WriteSnapshot, capture};
 use crate::{
     Result,
     stack::with_large_stack,
@@ -20,6 +20,10 @@ impl GroupMachine {
     pub fn new<F: Format + Send + 'static>(machine: F) -> Self {
         Self(Box::new(machine))
     }
+
+    pub(crate) fn is_on_disk(&self) -> bool {
+        self.0.is_on_disk()
+    }
 }
 
 impl fmt::Debug for GroupMachine {
@@ -29,30 +33,33 @@ impl fmt::Debug for GroupMachine {
 }
 
 /// The steps of maintenance that depend on the type of a state machine.
-pub(super) trait AnyMachine {
-    fn back_up(
+pub(super) trait AnyMachine: Send {
+    fn is_on_disk(&self) -> bool;
+
+    /// Calls [`capture`] with this state machine. The caller must have a large stack.
+    fn capture(
         self: Box<Self>,
         node: &mut Stopped<'_>,
-        out: &mut BackupFile<'_>,
+        index: LogIndex,
+        write: WriteSnapshot<'_>,
     ) -> Result<SnapshotMeta>;
-
-    fn convert_source(self: Box<Self>, plan: &mut Plan<'_, '_>) -> Result<()>;
 
     /// Loads `backup`, unless that would overwrite a database.
     fn try_load(self: Box<Self>, backup: BackupData<'_>) -> Result<()>;
 }
 
 impl<F: Format + Send> AnyMachine for F {
-    fn back_up(
-        self: Box<Self>,
-        node: &mut Stopped<'_>,
-        out: &mut BackupFile<'_>,
-    ) -> Result<SnapshotMeta> {
-        write_replica(node, *self, out)
+    fn is_on_disk(&self) -> bool {
+        F::IS_ON_DISK
     }
 
-    fn convert_source(self: Box<Self>, plan: &mut Plan<'_, '_>) -> Result<()> {
-        with_large_stack(|| plan.convert_source(*self))?
+    fn capture(
+        self: Box<Self>,
+        node: &mut Stopped<'_>,
+        index: LogIndex,
+        write: WriteSnapshot<'_>,
+    ) -> Result<SnapshotMeta> {
+        capture(node, *self, index, write)
     }
 
     fn try_load(self: Box<Self>, backup: BackupData<'_>) -> Result<()> {

@@ -17,7 +17,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use capture::capture;
 use file::{BackupFile, Source};
 pub use groups::GroupsBackup;
 use machine::AnyMachine;
@@ -131,10 +130,17 @@ impl Maintenance {
         backup: impl AsRef<Path>,
         machine: F,
     ) -> Result<Backup> {
-        let path = backup.as_ref();
-        let backup = self.verify(path)?;
+        self.verify_and_load(backup.as_ref(), Box::new(machine))
+    }
 
-        Box::new(machine).try_load(BackupData::open(path)?)?;
+    /// Does the same as [`Maintenance::verify_with`] for a state machine of any type.
+    pub(crate) fn verify_with_any(&self, path: &Path, machine: GroupMachine) -> Result<Backup> {
+        self.verify_and_load(path, machine.0)
+    }
+
+    fn verify_and_load(&self, path: &Path, machine: Box<dyn AnyMachine + '_>) -> Result<Backup> {
+        let backup = self.verify(path)?;
+        machine.try_load(BackupData::open(path)?)?;
         Ok(backup)
     }
 
@@ -174,7 +180,7 @@ impl Maintenance {
         backup: impl AsRef<Path>,
         machine: F,
     ) -> Result<Backup> {
-        self.write_file(dir.as_ref(), backup.as_ref(), |_| Ok(Box::new(machine)))
+        self.write_file(dir.as_ref(), backup.as_ref(), for_any_node(Box::new(machine)))
     }
 
     /// Does the same as [`Maintenance::backup`] with the state machine for the node in `dir`.
@@ -199,7 +205,7 @@ impl Maintenance {
         let mut out = BackupFile::create(path)?;
         let group = self.group.is_some().then_some(node.disk.group);
         out.label = store::backup_label(node.main_cluster, group);
-        let meta = machine(node.disk.node)?.back_up(&mut node, &mut out)?;
+        let meta = write_replica(machine(node.disk.node)?, &mut node, &mut out)?;
         store::verify(out.file.path())?;
         out.commit(Source::Stopped)?;
         Ok(Backup::of(&meta))
@@ -250,7 +256,7 @@ impl Maintenance {
         dirs: Vec<Arc<dyn Fs>>,
         machine: F,
     ) -> Result<Recovery> {
-        self.run_recovery(dirs, |_| Ok(Box::new(machine)))
+        self.run_recovery(dirs, for_any_node(Box::new(machine)))
     }
 
     /// Does the same as [`Maintenance::recover`] with the state machine for the best survivor.
@@ -313,6 +319,14 @@ impl Maintenance {
     }
 }
 
+/// Returns a function that returns `machine` for any node. Unlike a closure in a generic method, it has
+/// the same type for all state machines.
+fn for_any_node<'m>(
+    machine: Box<dyn AnyMachine + 'm>,
+) -> impl FnOnce(NodeId) -> Result<Box<dyn AnyMachine + 'm>> {
+    |_| Ok(machine)
+}
+
 /// Opens a directory without creating it.
 fn existing(dir: &Path) -> Result<Arc<dyn Fs>> {
     dir.read_dir().map_err(|error| StoreError::io("open the directory", dir.display(), error))?;
@@ -350,14 +364,14 @@ fn check_outside(backup: &Path, dir: &Path) -> Result<()> {
 }
 
 /// Appends a backup of `node` with its whole log applied to `out`.
-fn write_replica<F: Format + Send>(
+fn write_replica(
+    machine: Box<dyn AnyMachine + '_>,
     node: &mut Stopped<'_>,
-    machine: F,
     out: &mut BackupFile<'_>,
 ) -> Result<SnapshotMeta> {
     let last = node.disk.last.index;
     with_large_stack(|| {
-        capture(node, machine, last, |_, meta, image| write_backup(meta, image, out))
+        machine.capture(node, last, &mut |_, meta, image| write_backup(meta, image, out))
     })?
 }
 

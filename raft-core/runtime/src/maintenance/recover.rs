@@ -11,13 +11,14 @@
 
 use raft_core::{
     ClusterId, Configuration, HardState, Incarnation, LogPosition, NodeId, RecoveryPlan,
-    SnapshotMeta, StageId, driver::SnapshotFile, rsm::Format,
+    SnapshotMeta, StageId, driver::SnapshotFile,
 };
 
-use super::{Recovery, Survivor, capture, machine::AnyMachine, running::OldCluster};
+use super::{Recovery, Survivor, machine::AnyMachine, running::OldCluster};
 use crate::{
     DatabaseError, Error, Result,
     engine::{GroupRecord, Replaced, name_of_group},
+    stack::with_large_stack,
     store::{Stopped, StoreError, after_gap, follow_clock},
 };
 
@@ -139,7 +140,8 @@ impl<'n, 'a> Plan<'n, 'a> {
         let report = self.report();
         let old = self.target.replaced.cluster;
         if self.nodes[0].disk.cluster == old {
-            machine(report.source)?.convert_source(&mut self)?;
+            let machine = machine(report.source)?;
+            with_large_stack(|| self.convert_source(machine))??;
         }
 
         let Self { mut nodes, target, .. } = self;
@@ -162,13 +164,13 @@ impl<'n, 'a> Plan<'n, 'a> {
     }
 
     /// Makes the state of the best survivor the first snapshot of the new cluster.
-    pub(super) fn convert_source<F: Format>(&mut self, machine: F) -> Result<()> {
+    fn convert_source(&mut self, machine: Box<dyn AnyMachine + '_>) -> Result<()> {
         let target = &self.target;
         let source = &mut *self.nodes[0];
         let start = target.start;
 
         let file = target.file_of(source);
-        let staged = capture(source, machine, start.index, |node, last, image| {
+        let staged = machine.capture(source, start.index, &mut |node, last, image| {
             let data = node.stage(file, image.map(Ok))?;
             let members = target.members.clone();
             let mut meta = SnapshotMeta::empty(start, members, last.settings, last.machine_id);

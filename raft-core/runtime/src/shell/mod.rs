@@ -44,13 +44,14 @@ use self::{
     workers::Workers,
 };
 use crate::{
-    ClientConfig, Config, DiskMachine, Error, Handle, Identity, OnDisk, Replicated, Result,
+    ClientConfig, Config, DiskMachine, Error, GroupMachine, Handle, Identity, OnDisk, Replicated,
+    Result,
     engine::{Engine, Entropy, ServerSettings, Settings},
     log_to_stderr_as,
     request::blocking::{Runner, Threads},
     stack::with_large_stack,
     store::{OsFs, Storage},
-    transport::LocalUsers,
+    transport::{LocalUsers, Transport},
 };
 
 /// Starts a server that replicates `machine`, and returns its handle. `machine` is the state before
@@ -106,7 +107,7 @@ where
 {
     let mut config = config.run_client_command();
     if let Some(task) = config.task.take() {
-        task.run(config, machine)?;
+        task.run(config, GroupMachine::new(machine))?;
         std::process::exit(0);
     }
 
@@ -117,10 +118,49 @@ where
 
 /// Runs the server that `create` returns, with `machine_threads` threads for state machines.
 fn launch<H: Send>(
-    mut config: Config,
+    config: Config,
     machine_threads: usize,
     create: impl FnOnce(Settings, ServerSettings, Storage, Entropy) -> Result<(Engine, H)> + Send,
 ) -> Result<H> {
+    let (shell, settings, server, storage) = prepare(config, machine_threads)?;
+    // This decodes the newest snapshot, for which the caller's stack may be too small.
+    let (engine, handle) = with_large_stack(|| create(settings, server, storage, entropy()?))??;
+    shell.run(engine);
+    Ok(handle)
+}
+
+/// The threads and sockets of a server that has no engine yet.
+struct ServerShell {
+    parts: ServerParts,
+    /// The address at which the server listens.
+    bound: String,
+    transport: Arc<dyn Transport>,
+    handshake_timeout: Duration,
+    users: LocalUsers,
+    runner: Arc<Runner>,
+    /// Declared last, because the sockets belong to the executor.
+    executor: Executor,
+}
+
+impl ServerShell {
+    fn run(self, engine: Engine) {
+        let Self { mut parts, bound, transport, handshake_timeout, users, runner, executor } = self;
+        let id = parts.id;
+        tracing::info!(node = id.0, "{id} listens at {bound}");
+        if let Some(port) = engine.detached_port() {
+            executor.enter(|| parts.supervision.start(port, id));
+        }
+
+        let network = Network::new(transport, handshake_timeout, users);
+        executor.spawn(Driver::new(engine, network, Some(parts), runner).run());
+    }
+}
+
+/// Checks `config`, and acquires everything that a server needs except its engine.
+fn prepare(
+    mut config: Config,
+    machine_threads: usize,
+) -> Result<(ServerShell, Settings, ServerSettings, Storage)> {
     config.check_panic_strategy(cfg!(panic = "unwind"))?;
     config.settle()?;
     if config.log_format.is_some() || config.log_level.is_some() {
@@ -151,7 +191,7 @@ fn launch<H: Send>(
         );
     }
 
-    let mut parts = ServerParts {
+    let parts = ServerParts {
         id,
         acceptor: Acceptor::new(id, listener, limits),
         workers,
@@ -159,17 +199,9 @@ fn launch<H: Send>(
         facade: Facade::new(server.metrics_prefix.clone(), common.settings.cluster.clone(), id),
     };
 
-    let create_engine = || create(common.settings, server, storage, entropy()?);
-    // This decodes the newest snapshot, for which the caller's stack may be too small.
-    let (engine, handle) = with_large_stack(create_engine)??;
-    tracing::info!(node = id.0, "{id} listens at {bound}");
-    if let Some(port) = engine.detached_port() {
-        executor.enter(|| parts.supervision.start(port, id));
-    }
-
-    let network = Network::new(common.transport, handshake_timeout, users);
-    executor.spawn(Driver::new(engine, network, Some(parts), runner).run());
-    Ok(handle)
+    let ClientConfig { settings, transport, .. } = common;
+    let shell = ServerShell { parts, bound, transport, handshake_timeout, users, runner, executor };
+    Ok((shell, settings, server, storage))
 }
 
 fn open_storage(config: &mut Config) -> Result<Storage> {

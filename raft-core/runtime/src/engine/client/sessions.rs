@@ -1,6 +1,9 @@
 //! The sessions of one channel, with their timers and the routing of their responses.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+};
 
 use raft_core::{
     Instant,
@@ -134,11 +137,11 @@ impl<M: Machine> Sessions<M> {
     }
 
     pub(super) fn touch_all(&mut self, mut change: impl FnMut(&mut Session<M>)) {
-        let slots: Vec<usize> = self.all.iter().map(|(slot, _)| slot).collect();
-        for slot in slots {
-            if let Some(session) = self.touch(slot) {
-                change(session);
+        for (slot, session) in &mut self.all {
+            if !mem::replace(&mut session.needs_poll, true) {
+                self.to_poll.push(slot);
             }
+            change(session);
         }
     }
 

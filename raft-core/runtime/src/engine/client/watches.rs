@@ -3,7 +3,7 @@
 //! A query is evaluated again only when its reader asks for the next answer, so a slow reader causes
 //! no backlog.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use raft_core::{
     Instant,
@@ -11,7 +11,7 @@ use raft_core::{
     rsm::{NotArmed, serde_format::named_value_digest},
 };
 
-use super::sessionless::AnswerOf;
+use super::{sessionless::AnswerOf, table::Table};
 use crate::{Error, Replicated, Result, boundary::contain, request::feed::FeedSender};
 
 /// The maximum number of evaluations in flight, which leaves a session room for its writes.
@@ -36,7 +36,7 @@ struct Watch<M: Replicated> {
 }
 
 pub(super) struct Watches<M: Replicated> {
-    watches: BTreeMap<u64, Watch<M>>,
+    watches: Table<u64, Watch<M>>,
     /// The watches whose query must be evaluated.
     due: BTreeSet<u64>,
     /// The earliest time for the next evaluation, after one has failed.
@@ -47,7 +47,7 @@ pub(super) struct Watches<M: Replicated> {
 
 impl<M: Replicated> Watches<M> {
     pub(super) const fn new() -> Self {
-        Self { watches: BTreeMap::new(), due: BTreeSet::new(), retry_at: None, in_flight: 0 }
+        Self { watches: Table::new(), due: BTreeSet::new(), retry_at: None, in_flight: 0 }
     }
 
     pub(super) fn is_empty(&self) -> bool {

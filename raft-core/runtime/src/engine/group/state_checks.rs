@@ -101,20 +101,22 @@ fn check_fields<F: Format>(machine: &F, mut changed: Vec<String>, subject: &str)
     if changed.is_empty() {
         return Ok(());
     }
+    Err(changed_fields(&changed, subject, F::VERSION))
+}
 
+fn changed_fields(changed: &[String], subject: &str, version: u32) -> Error {
     let describe = |path: &String| match path.as_str() {
         "" => "the values outside named fields".into(),
         path => format!("`{}`", path.escape_debug()),
     };
     let names: Vec<String> = changed.iter().take(NAMED_FIELDS_MAX).map(describe).collect();
-    Err(Error::Halted(format!(
-        "{subject} differs from the one that version {} has recorded, in {}. This code reads the stored \
+    Error::Halted(format!(
+        "{subject} differs from the one that version {version} has recorded, in {}. This code reads the stored \
          data differently, `apply` gives old commands another effect, or `apply` is not deterministic. \
          Run the previous release, or raise `Machine::VERSION` and keep the old effect while \
          `Applying::version` is below it",
-        F::VERSION,
         names.join(", ")
-    )))
+    ))
 }
 
 /// Removes the fields whose digests do not survive a reload, such as a hash table that is written as a

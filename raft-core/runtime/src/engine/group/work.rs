@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use raft_core::{
     LogIndex, LogPosition, SnapshotMeta,
     client::protocol::{Book, Operated},
-    driver::SnapshotFile,
+    driver::{FileReport, FileWork, SnapshotFile},
     rsm::{ComparisonId, DatabaseError, EventQueue, Format, HostFailure, Job, MachineHalf, Report},
     server::{Fact, FileTask, MachineTask},
 };
@@ -267,34 +268,19 @@ pub(super) fn run_file_task<F: Format>(
 
     match task {
         FileTask::Save(file, mut save) => {
-            // The export of a database only feeds transfers, which verify its digest.
-            let lifetime = if F::IS_ON_DISK { Lifetime::UntilRestart } else { Lifetime::Durable };
-            let saved = contain(|| {
-                files.write(file, save.image.by_ref(), lifetime).map_err(|error| error.to_string())
-            });
+            let saved = write_snapshot(files, file, &mut save.image, F::IS_ON_DISK);
             if let Some(failure) = save.image.failure() {
                 return Done::Machine(Err(database_error(failure)));
             }
 
-            match saved.unwrap_or_else(|panic| Err(format!("the state machine panicked: {panic}")))
-            {
-                Ok(()) => fact = Some(Fact::Saved(file, save)),
-                Err(error) => {
-                    let consequence = if F::IS_ON_DISK {
-                        "a member that needs it must wait"
-                    } else {
-                        "the log keeps growing"
-                    };
-                    warning = Some(format!("cannot write a snapshot, so {consequence}: {error}"));
-                    fact = Some(Fact::NotSaved(save.id));
-                }
-            }
+            fact =
+                Some(if saved.is_ok() { Fact::Saved(file, save) } else { Fact::NotSaved(save.id) });
+            warning = saved.err();
         }
         FileTask::Transfer(work) => {
-            let result = files.transfer(&work);
-            warning =
-                result.as_ref().err().map(|error| format!("a snapshot transfer failed: {error}"));
-            fact = work.report(result.ok()).map(Fact::File);
+            let (report, failure) = transfer(files, work);
+            fact = report.map(Fact::File);
+            warning = failure;
         }
         FileTask::Piece { to: (caller, number), file, offset, len } => {
             let reply = match files.read_piece(file, offset, len) {
@@ -309,4 +295,31 @@ pub(super) fn run_file_task<F: Format>(
     }
 
     Done::File { fact, response, warning }
+}
+
+/// Writes a snapshot or the export of a database. Returns the line for the log if that fails.
+fn write_snapshot(
+    files: &Snapshots,
+    file: SnapshotFile,
+    image: &mut dyn Iterator<Item = Bytes>,
+    is_export: bool,
+) -> Result<(), String> {
+    // The export of a database only feeds transfers, which verify its digest.
+    let lifetime = if is_export { Lifetime::UntilRestart } else { Lifetime::Durable };
+    let cause = match contain(|| files.write(file, image, lifetime)) {
+        Ok(Ok(())) => return Ok(()),
+        Ok(Err(error)) => error.to_string(),
+        Err(panic) => format!("the state machine panicked: {panic}"),
+    };
+
+    let consequence =
+        if is_export { "a member that needs it must wait" } else { "the log keeps growing" };
+    Err(format!("cannot write a snapshot, so {consequence}: {cause}"))
+}
+
+/// Does the work of a snapshot transfer. Returns its report, and the line for the log if it has failed.
+fn transfer(files: &mut Snapshots, work: FileWork) -> (Option<FileReport>, Option<String>) {
+    let result = files.transfer(&work);
+    let warning = result.as_ref().err().map(|error| format!("a snapshot transfer failed: {error}"));
+    (work.report(result.ok()), warning)
 }

@@ -146,13 +146,19 @@ fn read_value<T: Serialize + DeserializeOwned>(
     contain(|| encoding.read(role, bytes))?.map_err(|_| Never::Unreadable)
 }
 
+/// Splits the content of a request into the request without its command or query, and the rest.
+fn read_head(content: &[u8]) -> Result<(Request<(), ()>, &[u8]), Never> {
+    let head = postcard::take_from_bytes::<(Tag, Request<(), ()>)>(content);
+    let ((_, head), value) = head.map_err(|_| Never::Unreadable)?;
+    Ok((head, value))
+}
+
 /// Decodes the content of a request, without its stamp. A command or a query must fill all of it.
 pub(crate) fn decode_request<M: Replicated>(
     content: &[u8],
     encoding: Syntax,
 ) -> Result<RequestOf<M>, Never> {
-    let head = postcard::take_from_bytes::<(Tag, Request<(), ()>)>(content);
-    let ((_, head), value) = head.map_err(|_| Never::Unreadable)?;
+    let (head, value) = read_head(content)?;
     let command = || read_value(encoding, Role::Request, value);
     let query = || read_value(encoding, Role::Request, value);
 

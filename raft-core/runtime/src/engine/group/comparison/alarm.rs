@@ -6,7 +6,7 @@
 use std::mem;
 
 use bytes::Bytes;
-use raft_core::{ClusterId, Instant, LogIndex, Node, NodeId, rsm::Format};
+use raft_core::{ClusterId, Instant, LogIndex, Node, NodeId};
 
 use super::{Context, round::Finished};
 use crate::{
@@ -93,11 +93,7 @@ impl Alarm {
     }
 
     /// Adds the result of a comparison that this replica has led, and notifies the other members.
-    pub(super) fn on_comparison<F: Format>(
-        &mut self,
-        finished: &Finished,
-        context: &mut Context<'_, F>,
-    ) {
+    pub(super) fn on_comparison(&mut self, finished: &Finished, context: &mut Context<'_>) {
         let comparison = &finished.comparison;
         let is_repeated = finished.is_automatic && !self.would_blame(finished);
         let level = match comparison.has_difference() {
@@ -150,11 +146,11 @@ impl Alarm {
         Findings { index: comparison.index, diverged, is_split, is_verified: true }
     }
 
-    pub(super) fn on_findings<F: Format>(
+    pub(super) fn on_findings(
         &mut self,
         from: NodeId,
         mut findings: Findings,
-        context: &mut Context<'_, F>,
+        context: &mut Context<'_>,
     ) {
         if !context.node().configuration_in_force_ref().is_member(from) {
             return;
@@ -170,14 +166,14 @@ impl Alarm {
         }
     }
 
-    pub(super) fn advance<F: Format>(&mut self, context: &mut Context<'_, F>) {
+    pub(super) fn advance(&mut self, context: &mut Context<'_>) {
         self.update_priority(context);
         if self.has_difference(context.node()) && self.repeat_at <= context.now {
             self.notify_members(context);
         }
     }
 
-    fn adopt<F: Format>(&mut self, findings: Findings, context: &mut Context<'_, F>) {
+    fn adopt(&mut self, findings: Findings, context: &mut Context<'_>) {
         let before = self.describe(context.node());
         let earlier = mem::replace(&mut self.findings, findings);
         let after = self.describe(context.node());
@@ -200,7 +196,7 @@ impl Alarm {
         self.update_priority(context);
     }
 
-    fn notify_members<F: Format>(&mut self, context: &mut Context<'_, F>) {
+    fn notify_members(&mut self, context: &mut Context<'_>) {
         let node = context.node();
         let me = node.id();
         let members = node.configuration_in_force_ref().members();
@@ -213,7 +209,7 @@ impl Alarm {
 
     /// Gives a diverged replica priority 0, with which it leads only while no other replica can.
     /// Forbidding it to lead could stop a group in which it alone has the newest entries.
-    fn update_priority<F: Format>(&mut self, context: &mut Context<'_, F>) {
+    fn update_priority(&mut self, context: &mut Context<'_>) {
         let node = context.node();
         let priority = match (self.is_diverged(node, node.id()), self.usual_priority) {
             (true, None) => {

@@ -8,10 +8,7 @@
 
 use std::time::Duration;
 
-use raft_core::{
-    Instant, LogIndex, Node, NodeId, Role,
-    rsm::{ComparisonId, Format},
-};
+use raft_core::{Instant, LogIndex, Node, NodeId, Role, rsm::ComparisonId};
 
 use super::{
     Context,
@@ -115,11 +112,11 @@ impl Coordinator {
 
     /// Starts or continues a comparison, and returns its result when it ends. `state_bytes` is the size
     /// that the latest digest has measured.
-    pub(super) fn advance<F: Format>(
+    pub(super) fn advance(
         &mut self,
         alarm: &Alarm,
         state_bytes: u64,
-        context: &mut Context<'_, F>,
+        context: &mut Context<'_>,
     ) -> Option<Finished> {
         let now = context.now;
         let node = context.node();
@@ -141,7 +138,7 @@ impl Coordinator {
         if self.round.is_none() {
             let previous =
                 Previous { index: alarm.compared_index(), state_bytes, is_split: alarm.is_split() };
-            self.start_if_due::<F>(now, node, previous);
+            self.start_if_due(context, previous);
         }
 
         let round = self.round.as_mut()?;
@@ -154,11 +151,13 @@ impl Coordinator {
         self.finish_round(now, finished)
     }
 
-    fn start_if_due<F: Format>(&mut self, now: Instant, node: &Node, previous: Previous) {
+    fn start_if_due(&mut self, context: &Context<'_>, previous: Previous) {
+        let now = context.now;
+        let node = context.node();
         let is_periodic = self.deadline().is_some_and(|at| at <= now);
         let is_automatic = !self.is_requested && !is_periodic;
         if is_automatic {
-            if !self.schedule.take_due::<F>(now, node, previous) {
+            if !self.schedule.take_due(now, node, context.protocol.is_on_disk(), previous) {
                 return;
             }
             if node.peers().next().is_none() && !previous.is_split {

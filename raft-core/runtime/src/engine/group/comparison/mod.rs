@@ -26,7 +26,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
 use raft_core::{
-    Instant, LogIndex, Node, NodeId,
+    Instant, LogIndex, Node, NodeId, ProposeError,
     rsm::{ComparisonId, Format, PendingDigest, ProtocolHalf},
 };
 
@@ -59,14 +59,67 @@ fn timeout_ns(node: &Node) -> u64 {
     node.options().election_max_ns.saturating_mul(TIMEOUT_ELECTIONS).max(TIMEOUT_MIN_NS)
 }
 
+/// The methods of [`ProtocolHalf`] that a comparison uses, without the type of the state machine.
+pub(super) trait Protocol {
+    fn node(&self) -> &Node;
+
+    fn is_on_disk(&self) -> bool;
+
+    fn has_canonical_digest(&self) -> bool;
+
+    fn last_active(&self) -> LogIndex;
+
+    fn expects_comparison(&self) -> bool;
+
+    fn expect_comparison(&mut self, id: Option<ComparisonId>);
+
+    fn write_comparison(&mut self, now: Instant, id: ComparisonId) -> Result<(), ProposeError>;
+
+    fn set_priority(&mut self, now: Instant, priority: u8);
+}
+
+impl<F: Format> Protocol for ProtocolHalf<F> {
+    fn node(&self) -> &Node {
+        Self::node(self)
+    }
+
+    fn is_on_disk(&self) -> bool {
+        F::IS_ON_DISK
+    }
+
+    fn has_canonical_digest(&self) -> bool {
+        F::HAS_CANONICAL_DIGEST
+    }
+
+    fn last_active(&self) -> LogIndex {
+        Self::last_active(self)
+    }
+
+    fn expects_comparison(&self) -> bool {
+        Self::expects_comparison(self)
+    }
+
+    fn expect_comparison(&mut self, id: Option<ComparisonId>) {
+        Self::expect_comparison(self, id);
+    }
+
+    fn write_comparison(&mut self, now: Instant, id: ComparisonId) -> Result<(), ProposeError> {
+        Self::write_comparison(self, now, id)
+    }
+
+    fn set_priority(&mut self, now: Instant, priority: u8) {
+        Self::set_priority(self, now, priority);
+    }
+}
+
 /// The parts of a replica that a comparison uses.
-pub(super) struct Context<'a, F: Format> {
+pub(super) struct Context<'a> {
     pub(super) now: Instant,
-    pub(super) protocol: &'a mut ProtocolHalf<F>,
+    pub(super) protocol: &'a mut dyn Protocol,
     pub(super) outputs: &'a mut VecDeque<GroupOutput>,
 }
 
-impl<F: Format> Context<'_, F> {
+impl Context<'_> {
     fn node(&self) -> &Node {
         self.protocol.node()
     }
@@ -146,7 +199,7 @@ impl Comparer {
         self.coordinator.on_command(node, id)
     }
 
-    pub(super) fn advance<F: Format + Replicated>(&mut self, context: &mut Context<'_, F>) {
+    pub(super) fn advance(&mut self, context: &mut Context<'_>) {
         let state_bytes = self.participant.state_bytes;
         if let Some(finished) = self.coordinator.advance(&self.alarm, state_bytes, context) {
             self.on_finished(&finished, context);
@@ -162,7 +215,7 @@ impl Comparer {
         }
     }
 
-    fn on_finished<F: Format>(&mut self, finished: &Finished, context: &mut Context<'_, F>) {
+    fn on_finished(&mut self, finished: &Finished, context: &mut Context<'_>) {
         let schedule = &mut self.coordinator.schedule;
         let would_blame = self.alarm.would_blame(finished);
         match finished.reload {
@@ -190,11 +243,11 @@ impl Comparer {
         }
     }
 
-    pub(super) fn on_message<F: Format + Replicated>(
+    pub(super) fn on_message(
         &mut self,
         from: NodeId,
         message: ComparisonMessage,
-        context: &mut Context<'_, F>,
+        context: &mut Context<'_>,
     ) {
         match message {
             ComparisonMessage::Request(id, index, checks_reload) => {
@@ -221,12 +274,12 @@ impl Comparer {
         &mut self,
         digest: PendingDigest<F>,
         code: Code,
-        context: &mut Context<'_, F>,
+        context: &mut Context<'_>,
     ) {
         self.participant.on_entry_applied(digest, code, context);
     }
 
-    pub(super) fn on_digested<F: Format>(&mut self, done: Digested, context: &mut Context<'_, F>) {
+    pub(super) fn on_digested(&mut self, done: Digested, context: &mut Context<'_>) {
         self.participant.on_digested(done, context);
     }
 }

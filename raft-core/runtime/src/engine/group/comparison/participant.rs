@@ -68,13 +68,13 @@ impl Participant {
     }
 
     /// Handles a request of the leader. `index` is that of the comparison's entry, if it is known.
-    pub(super) fn on_request<F: Format>(
+    pub(super) fn on_request(
         &mut self,
         leader: NodeId,
         id: ComparisonId,
         index: Option<LogIndex>,
         checks_reload: bool,
-        context: &mut Context<'_, F>,
+        context: &mut Context<'_>,
     ) {
         let latest = self.request.as_ref().map(|request| request.id);
         if id.term != context.node().term() || latest.is_some_and(|latest| id < latest) {
@@ -88,7 +88,7 @@ impl Participant {
                 id,
                 leader,
                 repeated_at: context.now,
-                checks_reload: checks_reload && !F::HAS_CANONICAL_DIGEST,
+                checks_reload: checks_reload && !context.protocol.has_canonical_digest(),
                 reload_check: None,
                 outcome,
             }));
@@ -104,7 +104,7 @@ impl Participant {
     }
 
     /// Stops looking for the entry of a comparison that its leader has abandoned.
-    pub(super) fn advance<F: Format>(&mut self, context: &mut Context<'_, F>) {
+    pub(super) fn advance(&mut self, context: &mut Context<'_>) {
         if context.protocol.expects_comparison()
             && let Some(request) = &mut self.request
             && context.now.since(request.repeated_at) > timeout_ns(context.node())
@@ -118,7 +118,7 @@ impl Participant {
         &mut self,
         digest: PendingDigest<F>,
         code: Code,
-        context: &mut Context<'_, F>,
+        context: &mut Context<'_>,
     ) {
         if !self.is_pending_for(digest.point.id) {
             return;
@@ -139,7 +139,7 @@ impl Participant {
         context.outputs.push_back(GroupOutput::Run(work));
     }
 
-    pub(super) fn on_digested<F: Format>(&mut self, done: Digested, context: &mut Context<'_, F>) {
+    pub(super) fn on_digested(&mut self, done: Digested, context: &mut Context<'_>) {
         let Digested { id, outcome, state_bytes } = done;
         if outcome.is_ok() {
             self.state_bytes = state_bytes;
@@ -159,10 +159,7 @@ impl Participant {
 }
 
 /// Returns the reason why the state machine will not apply the entry that the replica still expects.
-fn reason_to_give_up<F: Format>(
-    index: Option<LogIndex>,
-    context: &Context<'_, F>,
-) -> Option<NotCompared> {
+fn reason_to_give_up(index: Option<LogIndex>, context: &Context<'_>) -> Option<NotCompared> {
     let node = context.node();
     if !context.protocol.expects_comparison() {
         None

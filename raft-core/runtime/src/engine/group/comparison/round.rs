@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{
-    Incarnation, Instant, LogIndex, Node, NodeId,
-    rsm::{ComparisonId, Format},
-};
+use raft_core::{Incarnation, Instant, LogIndex, Node, NodeId, rsm::ComparisonId};
 
 use super::{Context, timeout_ns};
 use crate::{
@@ -98,7 +95,7 @@ impl Round {
 
     /// Takes the steps that are due, and returns the result once every member has an outcome or the
     /// comparison is abandoned.
-    pub(super) fn advance<F: Format>(&mut self, context: &mut Context<'_, F>) -> Option<Finished> {
+    pub(super) fn advance(&mut self, context: &mut Context<'_>) -> Option<Finished> {
         let now = context.now;
         self.give_up_members(now, context.node());
         if self.pending().next().is_none() || self.is_abandoned() {
@@ -143,7 +140,7 @@ impl Round {
         self.digests().map(|digest| digest.index).min()
     }
 
-    fn needs_entry<F: Format>(&self, context: &Context<'_, F>) -> bool {
+    fn needs_entry(&self, context: &Context<'_>) -> bool {
         let Some(proposed_at) = self.proposed_at else {
             return self.pending().all(|(_, member)| member.responded_at.is_some());
         };

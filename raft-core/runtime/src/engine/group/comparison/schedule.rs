@@ -4,7 +4,7 @@
 //! comparison, the end of a pause that doubles each time, and work that is proportional to the size
 //! of the state. The schedule has no timer, so it never wakes an idle named group.
 
-use raft_core::{Instant, LogIndex, Node, Term, rsm::Format};
+use raft_core::{Instant, LogIndex, Node, Term};
 
 use crate::store::is_named;
 
@@ -87,10 +87,11 @@ impl Schedule {
     }
 
     /// Returns whether the leader `node` should start a comparison now.
-    pub(super) fn take_due<F: Format>(
+    pub(super) fn take_due(
         &mut self,
         now: Instant,
         node: &Node,
+        is_on_disk: bool,
         previous: Previous,
     ) -> bool {
         self.follow_term(now, node.term());
@@ -101,7 +102,7 @@ impl Schedule {
 
         // The snapshot of a state on disk is only a commit, which has neither its size nor its cost.
         let compared = previous.index.max(self.compared_index);
-        let snapshot = node.snapshot().filter(|_| !F::IS_ON_DISK);
+        let snapshot = node.snapshot().filter(|_| !is_on_disk);
         let saved_bytes = snapshot.map_or(0, |meta| meta.size_bytes).max(previous.state_bytes);
         let growth = Growth {
             state_bytes: saved_bytes.saturating_add(node.bytes_since_snapshot()),

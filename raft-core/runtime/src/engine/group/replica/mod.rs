@@ -25,6 +25,7 @@ use raft_core::{
     rsm::{Adoption, ComparisonId, Event, Format, MachineHalf, Reader, Stop, Write},
     server::{Fact, Figure, Halted, Server, Todo, Who},
 };
+use slab::Slab;
 
 use self::{space::HeldWrite, subscribers::Subscribers};
 use super::{
@@ -89,7 +90,9 @@ pub(in crate::engine) struct Replica<F: Format> {
     scratch: Vec<u8>,
     frame_bytes_max: usize,
     is_out_of_space: bool,
-    purges: Purges<HeldWrite<F::Command>>,
+    /// The slots in `held_writes` of the writes that wait for a trial.
+    purges: Purges<usize>,
+    held_writes: Slab<HeldWrite<F::Command>>,
     snapshots: SnapshotPolicy,
     builder: SnapshotBuilder,
     checks: Checks,
@@ -148,6 +151,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
             frame_bytes_max: frame_bytes_max as usize,
             is_out_of_space: false,
             purges: Purges::new(),
+            held_writes: Slab::new(),
             snapshots: SnapshotPolicy::default(),
             builder: SnapshotBuilder::new(),
             checks: Checks::default(),
@@ -187,11 +191,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
         }
     }
 
-    fn with_comparer(
-        &mut self,
-        now: Instant,
-        call: impl FnOnce(&mut Comparer, &mut Context<'_, F>),
-    ) {
+    fn with_comparer(&mut self, now: Instant, call: impl FnOnce(&mut Comparer, &mut Context<'_>)) {
         let protocol = self.server.replica_mut();
         call(&mut self.comparer, &mut Context { now, protocol, outputs: &mut self.outputs });
     }
@@ -253,17 +253,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
             {
                 Some(GroupOutput::Bootstrapped)
             }
-            Event::Stopped(stop @ (Stop::Undecodable { .. } | Stop::NewerVersion { .. })) => {
-                let line = format!("this server applies no more commands: {stop}");
-                Some(GroupOutput::Log(Level::Error, line))
-            }
-            Event::Stopped(stop) => {
-                let line = format!(
-                    "this server applies no more commands: {stop}. docs/operate/repair.md describes how \
-                     to fix or skip a command that crashes the state machine"
-                );
-                Some(GroupOutput::Log(Level::Error, line))
-            }
+            Event::Stopped(stop) => Some(GroupOutput::Log(Level::Error, describe_stop(&stop))),
             Event::Unwritable(reason) => {
                 let line = format!("no snapshot was taken, so the log keeps growing: {reason}");
                 Some(GroupOutput::Log(Level::Error, line))
@@ -285,6 +275,17 @@ impl<F: Format + Replicated + Send> Replica<F> {
             _ => None,
         }
     }
+}
+
+fn describe_stop(stop: &Stop) -> String {
+    let line = format!("this server applies no more commands: {stop}");
+    if matches!(stop, Stop::Undecodable { .. } | Stop::NewerVersion { .. }) {
+        return line;
+    }
+    format!(
+        "{line}. docs/operate/repair.md describes how to fix or skip a command that crashes the \
+         state machine"
+    )
 }
 
 fn explain(halted: Halted) -> Error {

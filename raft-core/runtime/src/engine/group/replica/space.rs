@@ -54,7 +54,8 @@ impl<F: Format + Replicated + Send> Replica<F> {
             return self.server.ask(now, from, tag, Request::Write(write));
         };
 
-        self.purges.hold(now, profile, HeldWrite { from, tag, write });
+        let slot = self.held_writes.insert(HeldWrite { from, tag, write });
+        self.purges.hold(now, profile, slot);
         self.submit_released(now);
     }
 
@@ -95,7 +96,8 @@ impl<F: Format + Replicated + Send> Replica<F> {
         at.term = status.term;
         at.version = self.rules.encoding().version;
 
-        let trial = |held: &HeldWrite<F::Command>| {
+        let trial = |slot: &usize| {
+            let held = &self.held_writes[*slot];
             let at = match held.write {
                 Write::InSession { session, .. } => at.clone().by(session),
                 _ => at.clone(),
@@ -114,8 +116,8 @@ impl<F: Format + Replicated + Send> Replica<F> {
     }
 
     fn submit_released(&mut self, now: Instant) {
-        while let Some((HeldWrite { from, tag, write }, frees_space)) = self.purges.take_released()
-        {
+        while let Some((slot, frees_space)) = self.purges.take_released() {
+            let HeldWrite { from, tag, write } = self.held_writes.remove(slot);
             // The server rejects the other writes itself, because that takes an entry in a session.
             self.server.set_out_of_space(self.is_out_of_space && !frees_space);
             self.server.ask(now, from, tag, Request::Write(write));
