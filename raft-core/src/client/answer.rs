@@ -206,6 +206,24 @@ impl<C, Q> Request<C, Q> {
         Self::Change(Box::new(ConfigChange { expect: None, action, force: false }))
     }
 
+    /// Converts the command or the query, if the request has one.
+    #[doc(hidden)]
+    pub fn try_map<D, P, E>(
+        self,
+        command: impl FnOnce(C) -> Result<D, E>,
+        query: impl FnOnce(Q) -> Result<P, E>,
+    ) -> Result<Request<D, P>, E> {
+        Ok(match self {
+            Self::Write(write) => Request::Write(write.try_map(command)?),
+            Self::Read(how, old) => Request::Read(how, query(old)?),
+            Self::Watch(watch, old) => Request::Watch(watch, query(old)?),
+            Self::Unwatch(watch) => Request::Unwatch(watch),
+            Self::Change(change) => Request::Change(change),
+            Self::CheckWatches(watches) => Request::CheckWatches(watches),
+            Self::Members => Request::Members,
+        })
+    }
+
     /// Returns whether the request leaves the replicated state unchanged, which makes it always
     /// safe to retry.
     #[must_use]

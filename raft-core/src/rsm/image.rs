@@ -346,7 +346,7 @@ impl<M: Format> State<M> {
         from: &mut Pieces<'_>,
         machine_id: u64,
         meta: &SnapshotMeta,
-        restore: impl FnOnce(&mut M, u32, &mut Pieces<'_>) -> Result<(), FormatError>,
+        restore: fn(&mut M, u32, &mut Pieces<'_>) -> Result<(), FormatError>,
     ) -> Result<(), ImageError> {
         let damaged = |_| ImageError::Damaged;
         let Preamble(format) = from.read().map_err(damaged)?;

@@ -14,7 +14,7 @@ use super::{
     image::{Image, Incoming, Preamble, Prefix, Provenance},
     pieces::SUM_BYTES,
     state::State,
-    write::{NotDecoded, Record, Write},
+    write::{EncodedCommand, NotDecoded, Record, Write},
 };
 use crate::{
     Boot, Entries, Entry, EntryKind, LogIndex, Settings, SnapshotMeta,
@@ -211,6 +211,16 @@ pub struct LogSurvey {
 impl LogSurvey {
     /// Decodes all commands in `log` as `M` does.
     pub fn of<M: Format>(log: impl IntoIterator<Item = Entries>) -> Self {
+        Self::with_decoder(&mut log.into_iter(), |command| {
+            (command.syntax::<M>(), command.decode::<M>(M::VERSION).map(drop))
+        })
+    }
+
+    /// `decode` returns the syntax of a command, and whether the command decodes.
+    fn with_decoder(
+        log: &mut dyn Iterator<Item = Entries>,
+        decode: fn(EncodedCommand<'_>) -> (Syntax, Result<(), NotDecoded>),
+    ) -> Self {
         let mut has_commands = false;
         let mut in_postcard = Vec::new();
         let mut undecodable = Vec::new();
@@ -229,10 +239,10 @@ impl LogSurvey {
                 else {
                     continue;
                 };
-                let is_postcard = command.syntax::<M>() == Syntax::Postcard;
 
-                match command.decode::<M>(M::VERSION) {
-                    Ok(_) => {}
+                let (syntax, decoded) = decode(command);
+                match decoded {
+                    Ok(()) => {}
                     Err(NotDecoded::Refused(_)) => continue,
                     Err(NotDecoded::NeverReadable) => undecodable.push(position.index),
                     Err(NotDecoded::OtherCode(_)) => {
@@ -241,7 +251,7 @@ impl LogSurvey {
                     }
                 }
                 has_commands = true;
-                if is_postcard {
+                if syntax == Syntax::Postcard {
                     in_postcard.push(position.index);
                 }
             }

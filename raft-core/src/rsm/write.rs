@@ -125,6 +125,26 @@ impl<C> Write<C> {
         }
     }
 
+    /// Converts the command, if the write has one.
+    pub(crate) fn try_map<D, E>(
+        self,
+        command: impl FnOnce(C) -> Result<D, E>,
+    ) -> Result<Write<D>, E> {
+        Ok(match self {
+            Self::Run(old) => Write::Run(command(old)?),
+            Self::InSession { session, serial, acknowledged, command: old } => {
+                Write::InSession { session, serial, acknowledged, command: command(old)? }
+            }
+            Self::Open { nonce, ttl_ns } => Write::Open { nonce, ttl_ns },
+            Self::KeepAlive { session, acknowledged } => Write::KeepAlive { session, acknowledged },
+            Self::Close { session } => Write::Close { session },
+            Self::RaiseVersion(version) => Write::RaiseVersion(version),
+            Self::SetLimits(limits) => Write::SetLimits(limits),
+            Self::SetAddresses(book) => Write::SetAddresses(book),
+            Self::CloseOwn { session, acknowledged } => Write::CloseOwn { session, acknowledged },
+        })
+    }
+
     /// Appends the log entry payload for this write to `out`, up to where its command begins.
     /// The command follows in `syntax`, and `marker` is the result of [`marker_at`].
     pub(super) fn encode_head(&self, syntax: Syntax, marker: u32, out: &mut Vec<u8>) {

@@ -68,6 +68,25 @@ fn address(node: NodeId) -> String {
     format!("{node}:7000")
 }
 
+/// Returns the settings of `node`, which is one of `nodes`. It bootstraps the cluster if it is one of
+/// the first `initial_voters`, and otherwise joins.
+fn settings_of(
+    node: NodeId,
+    initial_voters: u64,
+    nodes: Vec<NodeId>,
+) -> (Settings, ServerSettings) {
+    let mut settings = Settings::default();
+    let mut server = ServerSettings::new(node, address(node));
+    server.compares_automatically = false;
+    if node.0 <= initial_voters {
+        server.peers = (1..=initial_voters).map(|id| (NodeId(id), address(NodeId(id)))).collect();
+    } else {
+        server.start = Start::Join;
+        settings.seeds = nodes.into_iter().filter(|other| *other != node).map(address).collect();
+    }
+    (settings, server)
+}
+
 impl<M: Replicated> Processes<M> {
     pub(super) fn new(initial_voters: u64, seed: u64, options: Options, boot: Boot<M>) -> Self {
         let mut random = Stream::new(seed, Purpose::KEY);
@@ -109,17 +128,9 @@ impl<M: Replicated> Processes<M> {
 
     pub(super) fn start_server(&mut self, node: NodeId) -> Result<()> {
         let entropy = self.entropy();
-        let mut settings = Settings::default();
-        let mut server_settings = ServerSettings::new(node, address(node));
+        let nodes = self.nodes().collect();
+        let (settings, mut server_settings) = settings_of(node, self.initial_voters, nodes);
         server_settings.options = self.options.clone();
-        server_settings.compares_automatically = false;
-        if node.0 <= self.initial_voters {
-            server_settings.peers =
-                (1..=self.initial_voters).map(|id| (NodeId(id), address(NodeId(id)))).collect();
-        } else {
-            server_settings.start = Start::Join;
-            settings.seeds = self.nodes().filter(|other| *other != node).map(address).collect();
-        }
 
         let mut options = StorageOptions::default();
         options.may_create = true;

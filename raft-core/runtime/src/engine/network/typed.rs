@@ -13,7 +13,7 @@ use raft_core::{
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::frame::{self, HEADER_BYTES, kind, write_frame};
-use crate::{Replicated, boundary::contain};
+use crate::{Message, Replicated, boundary::contain};
 
 pub(crate) type RequestOf<M> = Request<<M as Machine>::Command, <M as Machine>::Query>;
 pub(crate) type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
@@ -83,7 +83,7 @@ impl Stamp {
 }
 
 /// Appends the frame of a request to `out`. A request with a command or a query gets `stamp`.
-pub(crate) fn encode_request<C: Serialize + DeserializeOwned, Q: Serialize + DeserializeOwned>(
+pub(crate) fn encode_request<C: Message + Clone, Q: Message + Clone>(
     tag: Tag,
     request: &Request<C, Q>,
     stamp: Stamp,
@@ -110,7 +110,11 @@ pub(crate) fn encode_request<C: Serialize + DeserializeOwned, Q: Serialize + Des
                 let close: Request<(), ()> = Request::Write(Write::Close { session });
                 write_head(&(tag, close, acknowledged), out)
             }
-            _ => write_head(&(tag, request), out),
+            // The other requests have no value, so they need no encoder for the application's types.
+            _ => {
+                let head = request.clone().try_map(|_| Ok(()), |_| Ok(()));
+                head.and_then(|head: Request<(), ()>| write_head(&(tag, head), out))
+            }
         };
         result.is_ok()
     });
@@ -150,6 +154,14 @@ fn read_value<T: Serialize + DeserializeOwned>(
 fn read_head(content: &[u8]) -> Result<(Request<(), ()>, &[u8]), Never> {
     let head = postcard::take_from_bytes::<(Tag, Request<(), ()>)>(content);
     let ((_, head), value) = head.map_err(|_| Never::Unreadable)?;
+
+    // The protocol has `CloseOwn` as a `Close` that a number follows.
+    if let Request::Write(Write::Close { session }) = head
+        && !value.is_empty()
+    {
+        let acknowledged = postcard::from_bytes(value).map_err(|_| Never::Unreadable)?;
+        return Ok((Request::Write(Write::CloseOwn { session, acknowledged }), &[]));
+    }
     Ok((head, value))
 }
 
@@ -159,26 +171,10 @@ pub(crate) fn decode_request<M: Replicated>(
     encoding: Syntax,
 ) -> Result<RequestOf<M>, Never> {
     let (head, value) = read_head(content)?;
-    let command = || read_value(encoding, Role::Request, value);
-    let query = || read_value(encoding, Role::Request, value);
-
-    Ok(match head {
-        Request::Write(Write::Run(())) => Request::Write(Write::Run(command()?)),
-        Request::Write(Write::InSession { session, serial, acknowledged, command: () }) => {
-            let command = command()?;
-            Request::Write(Write::InSession { session, serial, acknowledged, command })
-        }
-        Request::Write(Write::Close { session }) if !value.is_empty() => {
-            let acknowledged = postcard::from_bytes(value).map_err(|_| Never::Unreadable)?;
-            Request::Write(Write::CloseOwn { session, acknowledged })
-        }
-        Request::Read(read, ()) => Request::Read(read, query()?),
-        Request::Watch(watch, ()) => Request::Watch(watch, query()?),
-        _ => {
-            let untyped = postcard::from_bytes::<(Tag, RequestOf<M>)>(content);
-            untyped.map_err(|_| Never::Unreadable)?.1
-        }
-    })
+    head.try_map(
+        |()| read_value(encoding, Role::Request, value),
+        |()| read_value(encoding, Role::Request, value),
+    )
 }
 
 /// Returns the reason for rejecting the undecodable request `content`, which has `stamp`.

@@ -105,7 +105,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
     pub(in crate::engine) fn new(
         mut server: Server<F, Requester>,
         mut machine: MachineHalf<F>,
-        files: impl Fn(GroupId) -> Snapshots,
+        files: &dyn Fn(GroupId) -> Snapshots,
         loopback: Loopback<F>,
         frame_bytes_max: u32,
         apply_inline: bool,
@@ -575,7 +575,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             let (server, machine) = recipe.start(storage, machine, frame_bytes_max)?;
             let files = |id| storage.files(id);
             let mut replica =
-                Self::new(server, machine, files, loopback, frame_bytes_max, apply_inline);
+                Self::new(server, machine, &files, loopback, frame_bytes_max, apply_inline);
             replica.set_checks(checks);
             replica.set_initial_state(initial);
             Ok(Box::new(replica))

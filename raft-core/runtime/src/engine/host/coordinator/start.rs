@@ -128,7 +128,7 @@ impl Host {
         let mut group = Replica::new(
             server,
             machine,
-            |id| storage.files(id),
+            &|id| storage.files(id),
             loopback,
             settings.frame_bytes_max,
             own.apply_inline,

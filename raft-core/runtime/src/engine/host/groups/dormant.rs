@@ -154,7 +154,7 @@ impl<F: Format + Replicated + Send> Dormant for Typed<F> {
         let files = |id| directory.files(id);
         let apply_inline = starting.apply_inline;
         let mut replica =
-            Replica::new(server, machine, files, loopback, frame_bytes_max, apply_inline);
+            Replica::new(server, machine, &files, loopback, frame_bytes_max, apply_inline);
         if has_only_cbor {
             replica.on_cbor_in_log();
         }
