@@ -192,7 +192,7 @@ fn prepare(systems: &[System], args: &MeasureArgs) -> Result<(Sweep, Window), Cl
 fn measurable_script(text: &str) -> Result<String, String> {
     const CLIENTS: &str = "work.clients";
 
-    let scenario = Scenario::parse_extended(text)?;
+    let scenario = Scenario::parse_simulated(text)?;
     if scripted::running_time(&scenario) == 0 {
         return Err("the script never lets the cluster run; add a command such as `run 10s`".into());
     }

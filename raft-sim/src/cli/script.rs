@@ -4,7 +4,7 @@ mod comparison;
 
 use std::path::Path;
 
-use raft_cluster::script::{Scenario, ScriptFile};
+use raft_cluster::script::Scenario;
 use raft_json::{Value, json};
 
 pub(super) use self::comparison::Comparison;
@@ -33,7 +33,7 @@ const CONTINUED_ELECTION_MIN_NS: Ns = 1_000_000;
 /// A script that a system is able to run.
 pub(super) struct LoadedScript {
     /// The script without overrides.
-    file: ScriptFile,
+    file: Scenario,
     pub(super) run: ScriptedRun,
     /// Whether the expected output has only lines that every system prints.
     has_portable_output: bool,
@@ -44,7 +44,7 @@ pub(super) struct LoadedScript {
 impl LoadedScript {
     /// Fails if the script `text` is invalid, or has a step that `system` cannot perform.
     pub(super) fn new(text: &str, overrides: &[Setting], system: &System) -> Result<Self, String> {
-        let written = Scenario::parse_extended(text)?;
+        let written = Scenario::parse_simulated(text)?;
         let has_portable_output = written.needs_simulator();
 
         // A seed tells the simulator that no test runner will print the details of raft-core.
@@ -54,7 +54,7 @@ impl LoadedScript {
         }
 
         Ok(Self {
-            file: ScriptFile::parse(text)?,
+            file: written,
             run: ScriptedRun::new(&scripted::with_settings(text, &overrides)?, system)?,
             has_portable_output,
             fits_test_runner: !has_portable_output && overrides.is_empty(),
@@ -161,7 +161,7 @@ pub(super) fn run(
 
     let text = read(path)?;
     let overrides = overrides(args.seed.as_deref(), &args.plan.settings)?;
-    let file = ScriptFile::parse(&text).map_err(|why| malformed(path, &why))?;
+    let file = Scenario::parse(&text).map_err(|why| malformed(path, &why))?;
     let job = Job { system, args, path, bless: bless.then_some(path) };
 
     let has_test_runner = system.is_core() && overrides.is_empty();
@@ -218,7 +218,7 @@ impl Job<'_> {
     }
 
     /// Runs a script that the simulator cannot perform for the reason `why`.
-    fn on_test_runner(&self, file: &ScriptFile, why: &str) -> Result<Exit, CliError> {
+    fn on_test_runner(&self, file: &Scenario, why: &str) -> Result<Exit, CliError> {
         if self.args.out.is_some() || !self.args.plan.without_oracle.is_empty() {
             let why = format!("{why}, and it has neither --out nor --without-oracle");
             return Err(malformed(self.path, &why));

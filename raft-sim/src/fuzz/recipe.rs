@@ -248,7 +248,7 @@ fn fit_to_script(
     }
 
     let scenario =
-        Scenario::parse_extended(text).map_err(|why| invalid(SCRIPT, &why, "a valid script"))?;
+        Scenario::parse_simulated(text).map_err(|why| invalid(SCRIPT, &why, "a valid script"))?;
     script::fit(plan, &scenario.setup);
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Turns a script into a schedule, with the fields of the plan that it sets and with overrides.
 
-use raft_cluster::script::{Extension, Scenario, Step};
+use raft_cluster::script::{Action, Scenario, Step};
 
 use super::{
     recipe::{RecipeError, Setting},
@@ -53,7 +53,7 @@ pub(crate) fn with_settings(text: &str, settings: &[Setting]) -> Result<String, 
         return Ok(text.to_owned());
     }
 
-    let scenario = Scenario::parse_extended(text)?;
+    let scenario = Scenario::parse_simulated(text)?;
     let cluster = &scenario.commands[0];
     let mut words: Vec<_> = cluster.text.split_whitespace().map(str::to_owned).collect();
     for setting in settings {
@@ -92,8 +92,8 @@ fn argument_of(Setting { path, value }: &Setting) -> String {
 
 /// Returns the longest time for which the commands `run` and `probe` of `scenario` run the cluster.
 pub(crate) fn running_time(scenario: &Scenario) -> Ns {
-    let times = scenario.commands.iter().map(|command| match (&command.step, &command.extension) {
-        (Step::Run { nanos, .. }, _) | (_, Some(Extension::Probe(nanos))) => *nanos,
+    let times = scenario.commands.iter().map(|command| match command.step {
+        Step::Run { nanos, .. } | Step::Act(Action::Probe(nanos)) => nanos,
         _ => 0,
     });
     times.fold(0, Ns::saturating_add)
@@ -152,7 +152,7 @@ fn plan_of(scenario: &Scenario, settings: &[Setting]) -> Result<Plan, RecipeErro
 fn check_faults(scenario: &Scenario, schedule: &Schedule) -> Result<(), String> {
     let mut listing = Schedule { ops: Vec::new(), script: None, ..schedule.clone() };
     for command in &scenario.commands {
-        if let Some(fault) = command.extension.as_ref().and_then(script::fault_of) {
+        if let Some(fault) = command.action().and_then(script::fault_of) {
             if let Some(mistake) = fault_mistake(&fault, scenario.setup.nodes) {
                 return Err(command.blame(&format!("the fault {mistake}")));
             }

@@ -28,7 +28,7 @@ impl Schedule {
     pub(crate) fn script(&self) -> Result<Option<(Scenario, bool)>, Impossible> {
         let Some(script) = &self.script else { return Ok(None) };
         let invalid = |message| Impossible { field: "script".to_owned(), message };
-        let scenario = Scenario::parse_extended(&script.lines.join("\n")).map_err(invalid)?;
+        let scenario = Scenario::parse_simulated(&script.lines.join("\n")).map_err(invalid)?;
 
         let voters = scenario.setup.voters;
         let nodes = scenario.setup.nodes;

@@ -5,7 +5,7 @@
 
 pub(crate) mod output;
 
-use raft_cluster::script::{Extension, Scenario, Setup};
+use raft_cluster::script::{Action, Scenario, Setup};
 
 use crate::{
     schedule::{
@@ -37,7 +37,7 @@ const EVENTS_MAX: u64 = 200_000;
 
 /// Parses the script `text`, and checks that `system` can perform all of its steps.
 pub(crate) fn parse(text: &str, system: &System) -> Result<Scenario, String> {
-    let scenario = Scenario::parse_extended(text)?;
+    let scenario = Scenario::parse_simulated(text)?;
     system.check_script(&scenario)?;
 
     let plan = calm_plan(&scenario.setup);
@@ -110,7 +110,7 @@ pub(crate) fn prepend(schedule: &mut Schedule, script: &Script) {
 
     // The script's own faults of that sort apply from its start.
     if let Ok(Some((scenario, _))) = schedule.script() {
-        let lasting = scenario.extensions().filter_map(fault_of).filter(|fault| !fault.is_timed());
+        let lasting = scenario.actions().filter_map(fault_of).filter(|fault| !fault.is_timed());
         let first_id = schedule.faults.iter().map(|timed| timed.id + 1).max().unwrap_or(0);
         let timed = lasting.zip(first_id..).map(|(fault, id)| TimedFault { id, at_ns: 0, fault });
         schedule.faults.extend(timed);
@@ -118,7 +118,7 @@ pub(crate) fn prepend(schedule: &mut Schedule, script: &Script) {
 }
 
 /// Returns the fault that a valid `fault` command injects.
-pub(crate) fn fault_of(extension: &Extension) -> Option<Fault> {
-    let Extension::Fault { kind, fields } = extension else { return None };
+pub(crate) fn fault_of(action: &Action) -> Option<Fault> {
+    let Action::Fault { kind, fields } = action else { return None };
     script_fields::fault(kind, fields).ok()
 }

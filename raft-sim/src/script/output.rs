@@ -4,7 +4,7 @@
 //! implementation may send other messages and write other records, so only the output of `log`,
 //! `show`, `probe` and `leaders` is compared for it.
 
-use raft_cluster::script::{Command, Extension, Scenario, ScriptFile, Step};
+use raft_cluster::script::{Action, Command, Scenario, Step};
 use raft_json::Value;
 
 use crate::{outcome::Line, world::script::EVENT};
@@ -24,10 +24,10 @@ pub(crate) struct Performed<'a> {
 impl Performed<'_> {
     /// Returns the printed lines that mean the same on every system.
     pub(crate) fn portable(&self) -> &[&str] {
-        match (&self.command.step, &self.command.extension) {
-            (Step::Log(_) | Step::Show { .. }, _) | (_, Some(Extension::Leaders)) => &self.printed,
+        match self.command.step {
+            Step::Log { .. } | Step::Act(Action::Show { .. } | Action::Leaders) => &self.printed,
             // Rejected proposals may precede the result, and a violation may prevent it.
-            (_, Some(Extension::Probe(_))) => {
+            Step::Act(Action::Probe(_)) => {
                 let result = self.printed.last().filter(|line| line.contains('='));
                 result.map_or(&[], core::slice::from_ref)
             }
@@ -63,9 +63,9 @@ pub(crate) fn of_blocks(scenario: &Scenario, performed: &[Performed<'_>]) -> Vec
 }
 
 /// Describes the first difference in each block between `outputs` and the expected output.
-pub(crate) fn compare_all(file: &ScriptFile, outputs: &[Vec<String>]) -> Vec<String> {
+pub(crate) fn compare_all(scenario: &Scenario, outputs: &[Vec<String>]) -> Vec<String> {
     let mut differences = Vec::new();
-    for ((first, expected), printed) in file.expected().zip(outputs) {
+    for ((first, expected), printed) in scenario.expected().zip(outputs) {
         let length = expected.len().max(printed.len());
         if let Some(at) = (0..length).find(|at| expected.get(*at) != printed.get(*at)) {
             let printed = printed.get(at).map(String::as_str);

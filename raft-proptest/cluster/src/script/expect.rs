@@ -3,6 +3,8 @@
 //! A failure message shows the first line that differs, the invariants that the script tests, the
 //! command that reruns the script, and the command that accepts the new output.
 
+use std::fmt;
+
 use super::parse::Script;
 
 /// The maximum number of preceding output lines that are shown when a command fails.
@@ -35,6 +37,12 @@ pub(super) struct CommandFailure {
     pub(super) line: usize,
     pub(super) command: String,
     pub(super) error: String,
+}
+
+impl fmt::Display for CommandFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "line {}: `{}`: {}", self.line, self.command, self.error)
+    }
 }
 
 /// A line whose output is not as expected. `None` means that the block has ended before it.

@@ -162,8 +162,8 @@ fn read_index_reply(_: Term, args: &mut Args<'_>) -> Result<Message, String> {
 /// Parses snapshot metadata from the arguments `at=`, `config=`, `config-index=`, `machine=` and
 /// `size=`.
 pub(super) fn snapshot_meta(args: &mut Args<'_>) -> Result<SnapshotMeta, String> {
-    let at = position(args.value("at").ok_or("at= is missing")?)?;
-    let members = read_configuration(args.value("config").ok_or("config= is missing")?)?;
+    let at = position(args.required("at")?)?;
+    let members = read_configuration(args.required("config")?)?;
     let machine = args.get("machine", 0, number)?;
 
     let mut meta = SnapshotMeta::empty(at, members, Options::default().settings(), machine);

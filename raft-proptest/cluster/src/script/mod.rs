@@ -23,40 +23,36 @@
 //! implementation is divided as follows:
 //!
 //! - `parse.rs` splits a file into blocks, and a command into words.
-//! - `verb/` defines the commands, and `forge.rs` the messages that a script can forge.
-//! - `world.rs` holds the [`Cluster`](crate::Cluster), which checks the invariants.
-//! - `pattern.rs` selects messages in flight.
-//! - `turn.rs` gives a node one input, and then prints and executes its outputs.
-//! - `print.rs` formats outputs and messages, and `words.rs` formats and parses values.
+//! - `verb/` defines the commands and reads each into a [`Step`]. `forge.rs` reads forged messages,
+//!   `pattern.rs` selections of messages, and `words.rs` other values, which it also formats.
+//! - [`interpreter`] performs a step on a [`Runner`](interpreter::Runner).
+//! - `runner/` is the test runner, which plays a script on a [`Cluster`](crate::Cluster) and prints
+//!   its outputs with `print.rs`. The other runner is the simulator, for any Raft implementation.
 //! - `expect.rs` compares the output with the expectation, and updates the file on request.
-//! - `scenario.rs`, `step.rs` and `extension.rs` read a script into typed steps, which the simulator
-//!   can run on any Raft implementation. `unsimulated.rs` lists the exceptions.
 
 mod expect;
-mod extension;
-mod file;
 mod forge;
+pub mod interpreter;
 mod parse;
 mod pattern;
 mod print;
 mod run;
+mod runner;
 mod scenario;
 mod step;
-mod turn;
-mod unsimulated;
 mod verb;
 mod words;
-mod world;
 
 pub use expect::Verdict;
-pub use extension::{Extension, Fields, RequestArguments, Shipping, Speeds, StartArguments};
-pub use file::ScriptFile;
 #[doc(hidden)]
 pub use parse::duration;
 pub use pattern::Pattern;
 pub use run::run;
-pub use scenario::{Command, Scenario, Setup};
-pub use step::{Handling, Step, Timeout};
+pub use scenario::{Command, Scenario};
+pub use step::{
+    Action, Answer, BootChanges, Details, EntryList, Fields, Handling, OptionChanges, Proposals,
+    Reads, Setup, Shipping, Speeds, Step, TestAction, Timeout,
+};
 #[doc(hidden)]
 pub use verb::{commands, reference};
 #[doc(hidden)]

@@ -210,6 +210,11 @@ impl<'a> Args<'a> {
         Some(self.named.remove(at).1)
     }
 
+    /// Consumes the argument `key=value`, which must be present, and returns its value.
+    pub(super) fn required(&mut self, key: &str) -> Result<&'a str, String> {
+        self.value(key).ok_or_else(|| format!("{key}= is missing"))
+    }
+
     /// Consumes the argument named `key` and parses its value with `read`. Returns `default` if the
     /// argument is absent.
     pub(super) fn get<T>(
@@ -261,6 +266,11 @@ pub(super) fn number(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| format!("expected a number, found {text:?}"))
 }
 
+/// Parses a log index.
+pub(super) fn index(text: &str) -> Result<LogIndex, String> {
+    number(text).map(LogIndex)
+}
+
 /// Parses a node id such as `n7`. The `n` is optional.
 pub(super) fn node(text: &str) -> Result<u64, String> {
     number(text.strip_prefix('n').unwrap_or(text))
@@ -310,18 +320,14 @@ pub(super) fn position(text: &str) -> Result<LogPosition, String> {
 /// Parses a duration such as `150ms`, `20us`, `3s` or `7ns` into nanoseconds.
 ///
 /// # Errors
-/// Fails unless `text` is a whole number with a unit, and the nanoseconds fit into a `u64`.
+/// Fails unless `text` ends in a unit such as `ms` or `s`, and the nanoseconds fit into a `u64`.
 pub fn duration(text: &str) -> Result<u64, String> {
-    const UNITS: [(&str, u64); 4] =
-        [("ns", 1), ("us", 1_000), ("ms", 1_000_000), ("s", 1_000_000_000)];
-    for (unit, nanos) in UNITS {
-        if let Some(count) = text.strip_suffix(unit).and_then(|t| t.parse::<u64>().ok()) {
-            return count
-                .checked_mul(nanos)
-                .ok_or(format!("the duration {text} does not fit into 64 bits of nanoseconds"));
-        }
-    }
-    Err(format!("expected a duration such as 150ms, found {text:?}"))
+    // The library also accepts `0`, which is a number in a script, and `5M`, which means months.
+    let Some(parsed) = humantime::parse_duration(text).ok().filter(|_| text.ends_with('s')) else {
+        return Err(format!("expected a duration such as 150ms, found {text:?}"));
+    };
+    u64::try_from(parsed.as_nanos())
+        .map_err(|_| format!("the duration {text} does not fit into 64 bits of nanoseconds"))
 }
 
 /// Parses text such as `n7` into a `NodeId`.
@@ -405,7 +411,10 @@ mod tests {
         assert!(position("7").is_err());
         assert_eq!(duration("20us"), Ok(20_000));
         assert_eq!(duration("3s"), Ok(3_000_000_000));
-        assert!(duration("3").is_err());
+        assert_eq!(duration("18446744073709551615ns"), Ok(u64::MAX));
+        for text in ["3", "0", "5M", "s", "18446744074s"] {
+            assert!(duration(text).is_err(), "{text}");
+        }
         assert_eq!(list(number)("(1,2)"), Ok(vec![1, 2]));
         assert_eq!(list(number)("()"), Ok(Vec::new()));
         assert!(list(number)("1,x").is_err());

@@ -1,12 +1,9 @@
 //! Patterns with which a script selects messages in flight, by sender, receiver and kind.
 
-use raft_core::Envelope;
-
 use super::{
     forge,
     parse::{Args, list, node, number},
 };
-use crate::{Flight, Network};
 
 /// A selector for in-flight messages by link, message type and ordinal, such as
 /// `n1->n2 RequestVote nth=2,1`.
@@ -63,37 +60,21 @@ impl Pattern {
 
     /// Returns whether a message of the type `kind`, such as `RequestVote`, matches when it travels
     /// between the given nodes.
-    #[must_use]
-    pub fn matches(&self, from: u64, to: u64, kind: &str) -> bool {
+    pub(super) fn matches(&self, from: u64, to: u64, kind: &str) -> bool {
         let fits = |side: &Side, id: u64| side.as_ref().is_none_or(|nodes| nodes.contains(&id));
         fits(&self.from, from)
             && fits(&self.to, to)
             && self.kind.as_ref().is_none_or(|wanted| wanted == kind)
     }
 
-    /// Returns the queue positions of the selected messages among those that are `eligible`.
-    fn find(&self, net: &Network, eligible: fn(&Flight) -> bool) -> Result<Vec<usize>, String> {
-        self.select(net.flights.iter().map(|flight| {
-            let Envelope { from, to, message, .. } = &flight.envelope;
-            eligible(flight) && self.matches(from.0, to.0, message.name())
-        }))
-    }
-
-    /// Returns the queue positions of the selected messages among those that are not held.
-    fn find_deliverable(&self, net: &Network) -> Result<Vec<usize>, String> {
-        self.find(net, |flight| !flight.held)
-    }
-
     /// Returns the queue positions of the selected messages, in the order given by `nth`. `queue`
     /// yields for each message in flight whether it [matches](Self::matches).
-    ///
-    /// # Errors
     /// Fails if no message matches, or if a number in `nth` is 0 or exceeds the number of matches.
-    pub fn select(&self, queue: impl Iterator<Item = bool>) -> Result<Vec<usize>, String> {
+    pub(super) fn select(&self, queue: impl Iterator<Item = bool>) -> Result<Vec<usize>, String> {
         let found: Vec<usize> =
             queue.zip(0..).filter_map(|(fits, at)| fits.then_some(at)).collect();
         if found.is_empty() {
-            return Err(format!("no message in flight matches {}; `net` lists them", self.text));
+            return Err(format!("no message in flight matches {}", self.text));
         }
         if self.nth.is_empty() {
             return Ok(found);
@@ -109,51 +90,5 @@ impl Pattern {
             ))
         };
         self.nth.iter().map(pick).collect()
-    }
-
-    /// Removes and returns the selected messages. Held messages are ignored.
-    pub(super) fn take(&self, net: &mut Network) -> Result<Vec<Envelope>, String> {
-        let mut found = self.find_deliverable(net)?;
-        let taken = found.iter().map(|at| net.flights[*at].envelope.clone()).collect();
-
-        found.sort_unstable();
-        found.dedup();
-        for at in found.into_iter().rev() {
-            net.remove(at);
-        }
-        Ok(taken)
-    }
-
-    /// Appends a copy of each selected message to the network queue. Held messages are ignored.
-    pub(super) fn duplicate(&self, net: &mut Network) -> Result<(), String> {
-        for at in self.find_deliverable(net)? {
-            net.flights.push(net.flights[at].clone());
-        }
-        Ok(())
-    }
-
-    /// Reverses the order of the selected messages in the network queue. Held messages are ignored.
-    pub(super) fn reverse(&self, net: &mut Network) -> Result<(), String> {
-        let found = self.find_deliverable(net)?;
-        for (left, right) in found.iter().zip(found.iter().rev()).take(found.len() / 2) {
-            net.flights.swap(*left, *right);
-        }
-        Ok(())
-    }
-
-    /// Holds back the selected messages.
-    pub(super) fn hold(&self, net: &mut Network) -> Result<(), String> {
-        for at in self.find_deliverable(net)? {
-            net.flights[at].held = true;
-        }
-        Ok(())
-    }
-
-    /// Releases the selected messages among those that are held.
-    pub(super) fn release(&self, net: &mut Network) -> Result<(), String> {
-        for at in self.find(net, |flight| flight.held)? {
-            net.flights[at].held = false;
-        }
-        Ok(())
     }
 }

@@ -1,13 +1,10 @@
-//! Runs the commands of a script in order, and compares the output with the expected output.
-//!
-//! The loop contains no Raft logic: commands are rows of a table, and the cluster checks the
-//! invariants.
+//! Runs a script on the test runner, and compares the output with the expected output.
 
 use super::{
-    expect::{CommandFailure, Transcript, Verdict, compare, invariant_ids},
+    expect::{Transcript, Verdict, compare, invariant_ids},
     parse::Script,
-    verb,
-    world::World,
+    runner::play,
+    scenario::read_commands,
 };
 
 /// Runs the script `text` and compares its output with the expected output. `name` identifies the
@@ -26,29 +23,11 @@ pub fn run(name: &str, text: &str, accept: bool) -> Verdict {
         return Verdict::Failed(format!("{name}.txt:1: {why}"));
     }
 
-    compare(name, &script, &play(&script), accept)
-}
-
-pub(super) fn play(script: &Script) -> Transcript {
-    let mut world = World::new();
-    let mut transcript = Transcript { outputs: Vec::new(), failure: None };
-
-    for block in &script.blocks {
-        let mut printed = Vec::new();
-        for (line, command) in &block.commands {
-            let result = verb::run(&mut world, command).and_then(|()| world.cluster.check_logs());
-            printed.extend(world.take_lines().iter().map(|line| line.trim_end().to_owned()));
-            if let Err(error) = result {
-                transcript.outputs.push(printed);
-                transcript.failure =
-                    Some(CommandFailure { line: *line, command: command.clone(), error });
-                return transcript;
-            }
-        }
-        transcript.outputs.push(printed);
-    }
-
-    transcript
+    let transcript = match read_commands(&script) {
+        Ok(commands) => play(&commands),
+        Err(failure) => Transcript { outputs: Vec::new(), failure: Some(failure) },
+    };
+    compare(name, &script, &transcript, accept)
 }
 
 #[cfg(test)]
@@ -72,6 +51,8 @@ mod tests {
         assert!(fails("cluster nodes=(1); tick n1 now").contains("unexpected argument \"now\""));
         assert!(fails("cluster nodes=(1); show n1 colour").contains("status has no colour"));
         assert!(fails("cluster nodes=(1); forge n2->n1 Hello").contains("unknown message"));
+        assert!(fails("cluster nodes=(1); probe 1s").contains("only the simulator"));
+        assert!(fails("cluster nodes=(1); log n1 upto=1").contains("only the simulator"));
     }
 
     #[test]

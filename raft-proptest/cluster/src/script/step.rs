@@ -1,79 +1,319 @@
-//! The commands that the simulator supports, as typed steps.
+//! The meaning of a command, as data.
 
 use raft_core::{
-    Capacity, DisableReason, Entries, Input, LogIndex, NodeId, ReadLevel, Term, TransferRequest,
+    Bootstrap, ClusterId, Configuration, Entries, Envelope, FetchFailure, Input, LogIndex,
+    LogPosition, NodeId, Options, Priority, ReadLevel, SnapshotMeta, Term, TermRun,
 };
 
 use super::{
-    parse::{Args, duration, list, node, number, option, strip_parentheses, switch},
-    pattern::{Pattern, link},
-    scenario::Setup,
-    verb::{
-        client::read_level, cluster::kept_writes, inspect::kinds, operator::read_change,
-        storage::write_number,
-    },
-    words::entries_after,
+    pattern::Pattern,
+    words::{entries_after, set_fields},
 };
 
-/// The meaning of one command. Nodes are given by their ids, which have been checked to exist,
-/// except those inside a configuration change.
+/// Arguments of the form `name=value`, in the order of the script.
+pub type Fields = Vec<(String, String)>;
+
+/// One command. Nodes are given by their ids, and times are in nanoseconds.
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "the fields are the arguments that the manual describes")]
 pub enum Step {
-    /// `cluster`.
-    Start,
-    /// `drive`.
-    Drive { nodes: Vec<u64>, auto_disk: bool },
-    /// `boot`. A value that is `None` stays as it is on the disk.
-    Boot { node: u64, term: Option<Term>, vote: Option<Option<NodeId>>, log: Option<Entries> },
-    /// `power-loss`.
-    PowerLoss { node: u64, keep: u64 },
-    /// `restart`.
-    Restart(u64),
     /// `expire`.
     Expire(u64, Timeout),
-    /// `advance`, in nanoseconds.
+    /// `advance`.
     Advance(u64),
-    /// `wait`, in nanoseconds.
+    /// `wait`.
     Wait(u64),
-    /// `tick`.
-    Tick(u64),
-    /// `clock`, with the offset in nanoseconds.
-    Clock { node: u64, ahead: u64 },
     /// A command that selects messages in flight.
     Messages(Handling, Pattern),
     /// `cut`, with each link as a sender and a receiver.
     Cut(Vec<(u64, u64)>),
     /// `isolate`.
     Isolate(Vec<u64>),
-    /// `heal`.
-    Heal,
+    /// `net`.
+    Net,
     /// `sync`. `nth` counts from 0.
     Sync { node: u64, nth: Option<usize> },
-    /// `propose`.
-    Propose { node: u64, count: u64 },
-    /// `read`.
-    Read { node: u64, count: u64, level: Option<ReadLevel> },
-    /// A request of an operator, such as `change` or `transfer`.
-    Operate(u64, Input),
     /// `stabilize`.
     Stabilize(Vec<u64>),
     /// `elect`.
-    Elect { node: u64, with: Option<Vec<u64>> },
+    Elect { node: u64, with: Option<Vec<u64>>, votes_only: bool },
     /// `run`.
     Run { nanos: u64, nodes: Vec<u64> },
     /// `log`.
-    Log(Vec<u64>),
-    /// `show`.
-    Show { node: u64, fields: Vec<String> },
+    Log { nodes: Vec<u64>, upto: Option<LogIndex> },
+    /// A command that the interpreter passes to its runner.
+    Act(Action),
+}
+
+/// A command that acts directly on the nodes, disks or clients of a runner.
+#[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the fields are the arguments that the manual describes")]
+pub enum Action {
+    /// `cluster`.
+    Start(Box<Setup>),
+    /// `drive`.
+    Drive { nodes: Vec<u64>, speeds: Speeds },
+    /// `boot`.
+    Boot { node: u64, changes: Box<BootChanges> },
+    /// `power-loss`.
+    PowerLoss { node: u64, keep: u64 },
+    /// `restart`.
+    Restart { node: u64, options: OptionChanges },
+    /// `tick`.
+    Tick(u64),
+    /// `clock`. The offset is negative for `behind=`.
+    Clock { node: u64, offset: i128 },
+    /// `heal`.
+    Heal,
+    /// `fail-write`. `nth` counts from 0.
+    FailWrite { node: u64, nth: usize },
+    /// `applied`.
+    Applied { node: u64, index: LogIndex },
+    /// `answer`.
+    Answer { node: u64, answer: Answer },
+    /// `take`.
+    Take { node: u64, fails: bool },
+    /// `ship`.
+    Ship { from: u64, to: u64, outcome: Shipping },
+    /// `propose`.
+    Propose { node: u64, proposals: Proposals },
+    /// `read`.
+    Read { node: u64, reads: Reads },
+    /// A command that is one input, such as `change` or `transfer`. `settings` are the arguments of
+    /// `change set-settings`, whose other values depend on the node.
+    Operate { node: u64, request: Input, settings: Fields },
     /// `status`.
     Status(Vec<u64>),
-    /// `net`.
-    Net,
-    /// A command that only prints details of `raft-core`, such as `progress`.
-    Details,
-    /// A command that changes nothing in the simulator, such as `mute`, or has only an extension.
-    Nothing,
+    /// `show`.
+    Show { node: u64, fields: Vec<String> },
+    /// A command that prints details of `raft-core`.
+    Details(Details),
+    /// `mute`, with the kinds of lines.
+    Mute(Vec<&'static str>),
+    /// `unmute`. An empty list means all kinds of lines.
+    Unmute(Vec<&'static str>),
+    /// `ignore`, with the id that follows `inv:`.
+    Ignore(String),
+    /// A command that only the test runner performs.
+    Test(TestAction),
+    /// `replicate`.
+    Replicate { from: u64, to: u64, upto: LogIndex },
+    /// `probe`.
+    Probe(u64),
+    /// `leaders`.
+    Leaders,
+    /// `converge`.
+    Converge,
+    /// `fault`.
+    Fault { kind: String, fields: Fields },
+    /// `call`.
+    Call { node: u64, kind: String, fields: Fields },
+}
+
+impl From<Action> for Step {
+    fn from(action: Action) -> Self {
+        Self::Act(action)
+    }
+}
+
+/// A command that only the test runner performs.
+#[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the fields are the arguments that the manual describes")]
+pub enum TestAction {
+    /// `forge`.
+    Forge { to: u64, envelope: Box<Envelope>, times: u64 },
+    /// `wrong-ack`, with the field of the last acknowledgement that it falsifies, if any.
+    WrongAck { node: u64, field: Option<&'static str> },
+    /// `take again` or `take older`.
+    RepeatTake { node: u64, is_older: bool },
+    /// `ship again` or `ship older`, with the sender.
+    RepeatShip { node: u64, is_older: bool },
+    /// `stage`.
+    Stage { node: u64, from: NodeId, term: Term, meta: Box<SnapshotMeta> },
+    /// `bootstrap`. `lists_lives` adds the incarnation of each voter to the configuration.
+    Bootstrap { node: u64, bootstrap: Box<Bootstrap>, lists_lives: bool },
+    /// `skip`.
+    Skip { node: u64, index: LogIndex, digest: Option<u64> },
+}
+
+impl From<TestAction> for Step {
+    fn from(action: TestAction) -> Self {
+        Self::Act(Action::Test(action))
+    }
+}
+
+/// A command that prints details of `raft-core`.
+#[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "each variant is the command of the same name")]
+pub enum Details {
+    Deadline(u64),
+    Disk(Vec<u64>),
+    Progress(u64),
+    Rejected { node: u64, reasons: Vec<String> },
+}
+
+/// The arguments of `cluster`.
+#[derive(Clone, Debug)]
+pub struct Setup {
+    /// The number of initial voters.
+    pub voters: u64,
+    /// The number of all servers.
+    pub nodes: u64,
+    /// The initial members.
+    pub configuration: Configuration,
+    /// The servers that know no group yet.
+    pub blank: Vec<u64>,
+    /// The kinds of work that wait for a command.
+    pub speeds: Speeds,
+    /// The options of every node.
+    pub options: Options,
+    /// The names of the options that the script sets, such as `pre-vote`.
+    pub named_options: Vec<String>,
+    /// The seed of all random choices, if the script has one.
+    pub seed: Option<u64>,
+    /// The fields of the simulator's plan that the script sets, such as `net.loss`.
+    pub plan: Fields,
+}
+
+impl Setup {
+    /// Returns the ids of all servers in ascending order.
+    #[must_use]
+    pub fn ids(&self) -> Vec<u64> {
+        let mut ids: Vec<u64> = self.configuration.members().iter().map(|id| id.0).collect();
+        ids.extend(&self.blank);
+        ids.sort_unstable();
+        ids.dedup();
+        ids
+    }
+
+    /// Returns whether the initial members include no learner and no witness.
+    #[must_use]
+    pub fn has_only_voters(&self) -> bool {
+        let parts = self.configuration.parts();
+        parts.learners.is_empty() && parts.witnesses.is_empty()
+    }
+}
+
+/// Which kinds of work wait for a command. `None` changes nothing.
+#[derive(Clone, Copy, Debug)]
+#[allow(missing_docs, reason = "each field is the argument of the same name")]
+pub struct Speeds {
+    pub slow_disk: Option<bool>,
+    pub slow_apply: Option<bool>,
+    pub slow_fetch: Option<bool>,
+    pub slow_snapshot: Option<bool>,
+}
+
+/// The arguments of `boot`. A value that is `None` stays as it is on the disk.
+#[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "each field is the argument of the same name")]
+pub struct BootChanges {
+    pub is_wiped: bool,
+    pub term: Option<Term>,
+    pub vote: Option<Option<NodeId>>,
+    pub promise: Option<u64>,
+    pub life: Option<u64>,
+    pub log: Option<EntryList>,
+    pub options: OptionChanges,
+    pub(super) cluster: Option<ClusterId>,
+    pub(super) mark: Option<LogPosition>,
+    pub(super) snapshot: Option<(LogPosition, Configuration)>,
+    pub(super) applied: Option<LogIndex>,
+    pub(super) first: Option<LogIndex>,
+    pub(super) last: Option<LogIndex>,
+    pub(super) runs: Option<Vec<TermRun>>,
+}
+
+/// The options that change for one server.
+#[derive(Clone, Debug)]
+pub struct OptionChanges(pub(super) Fields);
+
+impl OptionChanges {
+    /// Returns whether no option changes.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Applies the changes to `options`.
+    ///
+    /// # Errors
+    /// Fails if an option is unknown or its value is malformed.
+    pub fn apply(&self, options: &mut Options) -> Result<(), String> {
+        set_fields(options, &self.0)
+    }
+}
+
+/// Entries such as `1,2:x`, whose indexes are not known until the command runs.
+#[derive(Clone, Debug)]
+pub struct EntryList(String);
+
+impl EntryList {
+    pub(super) fn read(text: &str) -> Result<Self, String> {
+        entries_after(LogIndex::ZERO, text)?;
+        Ok(Self(text.to_owned()))
+    }
+
+    /// Returns the entries, numbered from `before + 1`.
+    ///
+    /// # Errors
+    /// Fails if the indexes overflow.
+    pub fn after(&self, before: LogIndex) -> Result<Entries, String> {
+        entries_after(before, &self.0)
+    }
+}
+
+/// The arguments of `answer`. By default, the newest request gets the disk's content.
+#[derive(Clone, Debug, Default)]
+pub struct Answer {
+    /// The number of the request in this boot, counting from 1.
+    pub(super) nth: Option<u64>,
+    pub(super) is_older: bool,
+    pub(super) failure: Option<FetchFailure>,
+    pub(super) first: Option<LogIndex>,
+    pub(super) count: Option<u64>,
+    pub(super) entries: Option<EntryList>,
+}
+
+/// The arguments of `propose`.
+#[derive(Clone, Debug, Default)]
+#[allow(missing_docs, reason = "each field is the argument of the same name")]
+pub struct Proposals {
+    pub contents: Vec<String>,
+    pub size: Option<u64>,
+    pub priority: Option<Priority>,
+    pub deadline: Option<u64>,
+    pub label: Option<u64>,
+    pub upto: Option<LogIndex>,
+}
+
+/// The arguments of `read`.
+#[derive(Clone, Copy, Debug)]
+#[allow(missing_docs, reason = "each field is the argument of the same name")]
+pub struct Reads {
+    pub count: u64,
+    pub level: Option<ReadLevel>,
+    pub min_index: Option<LogIndex>,
+    pub deadline: Option<u64>,
+}
+
+impl Reads {
+    /// Returns whether the reads have options, with which a follower may also serve them.
+    #[must_use]
+    pub const fn has_options(&self) -> bool {
+        self.level.is_some() || self.min_index.is_some() || self.deadline.is_some()
+    }
+}
+
+/// How the transfer of a snapshot ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "each variant but the first is the argument of the same name")]
+pub enum Shipping {
+    Delivered,
+    Lost,
+    Unreported,
+    Overloaded,
+    Failed,
 }
 
 /// The argument of `expire`.
@@ -97,211 +337,4 @@ pub enum Handling {
     Reorder,
     Hold,
     Release,
-}
-
-/// The largest number of reads in one command.
-const READS_MAX: u64 = 1_000;
-/// The largest value of `term=` in `boot` and of `min-term=` in `campaign`.
-const TERM_MAX: u64 = u32::MAX as u64;
-/// The longest time that one command can let pass, which is a day.
-const NANOS_MAX: u64 = 86_400_000_000_000;
-
-/// Reads the arguments of the command `name`, which must exist.
-pub(super) fn read(name: &str, args: &mut Args<'_>, setup: &Setup) -> Result<Step, String> {
-    let servers = Servers(setup.nodes);
-
-    Ok(match name {
-        "boot" => boot(servers, args)?,
-        "power-loss" => Step::PowerLoss { node: servers.next(args)?, keep: kept_writes(args)? },
-        "restart" => Step::Restart(servers.next(args)?),
-        "expire" => Step::Expire(servers.next(args)?, timeout(args)?),
-        "advance" => Step::Advance(nanos(args)?),
-        "wait" => Step::Wait(nanos(args)?),
-        "tick" => Step::Tick(servers.next(args)?),
-        "clock" => {
-            let ahead = span(args.value("ahead").ok_or("ahead= is missing")?)?;
-            Step::Clock { node: servers.next(args)?, ahead }
-        }
-        "deliver" => messages(Handling::Deliver, servers, args)?,
-        "drop" => messages(Handling::Drop, servers, args)?,
-        "duplicate" => messages(Handling::Duplicate, servers, args)?,
-        "reorder" => messages(Handling::Reorder, servers, args)?,
-        "hold" => messages(Handling::Hold, servers, args)?,
-        "release" => messages(Handling::Release, servers, args)?,
-        "cut" => cut(servers, args)?,
-        "isolate" => Step::Isolate(servers.list(args.word("nodes")?)?),
-        "heal" => Step::Heal,
-        "sync" => Step::Sync { node: servers.next(args)?, nth: write_number(args)? },
-        "propose" => propose(servers, args)?,
-        "read" => Step::Read {
-            node: servers.next(args)?,
-            count: args.get("count", 1, |text| at_most(text, READS_MAX))?,
-            level: args.optional("level", read_level)?,
-        },
-        "change" | "transfer" | "cancel-transfer" | "campaign" | "step-down" | "forget-leader"
-        | "eligibility" | "snapshot" | "capacity" | "unreachable" | "disable" | "enable"
-        | "shutdown" => Step::Operate(servers.next(args)?, request(name, args, setup)?),
-        "stabilize" => Step::Stabilize(servers.list(args.next().unwrap_or("all"))?),
-        "elect" => Step::Elect {
-            node: servers.next(args)?,
-            with: args.optional("with", |text| servers.list(text))?,
-        },
-        "run" => {
-            Step::Run { nanos: nanos(args)?, nodes: servers.list(args.next().unwrap_or("all"))? }
-        }
-        "log" => Step::Log(servers.list(args.word("a node or all")?)?),
-        "show" => Step::Show { node: servers.next(args)?, fields: words(args, "a field")? },
-        "status" => Step::Status(servers.list(args.word("a node or all")?)?),
-        "net" => Step::Net,
-        "disk" => servers.list(args.word("a node or all")?).map(|_| Step::Details)?,
-        "progress" | "deadline" => servers.next(args).map(|_| Step::Details)?,
-        "rejected" => servers.next(args).and(words(args, "a reason")).map(|_| Step::Details)?,
-        "mute" | "unmute" => kinds(args).map(|_| Step::Nothing)?,
-        _ => return Err(format!("`{name}` cannot be used here")),
-    })
-}
-
-/// The number of servers of a scenario, against which every node id is checked.
-#[derive(Clone, Copy)]
-pub(super) struct Servers(pub(super) u64);
-
-impl Servers {
-    pub(super) fn check(self, id: u64) -> Result<u64, String> {
-        if !(1..=self.0).contains(&id) {
-            return Err(format!("there is no n{id}; the servers are n1 to n{}", self.0));
-        }
-        Ok(id)
-    }
-
-    fn parse_node(self, text: &str) -> Result<u64, String> {
-        self.check(node(text)?)
-    }
-
-    pub(super) fn next(self, args: &mut Args<'_>) -> Result<u64, String> {
-        self.check(args.node()?)
-    }
-
-    /// Parses a list of nodes, or `all`.
-    pub(super) fn list(self, text: &str) -> Result<Vec<u64>, String> {
-        self.side(if text == "all" { None } else { Some(list(node)(text)?) })
-    }
-
-    /// Checks the nodes on one side of a link. `None` means all nodes.
-    fn side(self, ids: Option<Vec<u64>>) -> Result<Vec<u64>, String> {
-        let ids = ids.unwrap_or_else(|| (1..=self.0).collect());
-        ids.into_iter().map(|id| self.check(id)).collect()
-    }
-}
-
-pub(super) fn at_most(text: &str, max: u64) -> Result<u64, String> {
-    let value = number(text)?;
-    if value > max {
-        return Err(format!("expected at most {max}, found {text}"));
-    }
-    Ok(value)
-}
-
-fn read_term(text: &str) -> Result<Term, String> {
-    at_most(text, TERM_MAX).map(Term)
-}
-
-pub(super) fn nanos(args: &mut Args<'_>) -> Result<u64, String> {
-    span(args.word("a duration")?)
-}
-
-pub(super) fn span(text: &str) -> Result<u64, String> {
-    let nanos = duration(text)?;
-    if nanos > NANOS_MAX {
-        return Err(format!("expected at most 86400s, found {text}"));
-    }
-    Ok(nanos)
-}
-
-/// Consumes the remaining positional arguments, of which there must be at least one.
-fn words(args: &mut Args<'_>, expected: &str) -> Result<Vec<String>, String> {
-    let first = args.word(expected)?;
-    Ok([first].into_iter().chain(std::iter::from_fn(|| args.next())).map(str::to_owned).collect())
-}
-
-pub(super) fn timeout(args: &mut Args<'_>) -> Result<Timeout, String> {
-    match args.word("election, heartbeat or next")? {
-        "election" => Ok(Timeout::Election),
-        "heartbeat" => Ok(Timeout::Heartbeat),
-        "next" => Ok(Timeout::Next),
-        other => Err(format!("expected election, heartbeat or next, found {other:?}")),
-    }
-}
-
-pub(super) fn capacity(args: &mut Args<'_>) -> Result<Capacity, String> {
-    match args.word("all, config-only or none")? {
-        "all" => Ok(Capacity::All),
-        "config-only" => Ok(Capacity::ConfigOnly),
-        "none" => Ok(Capacity::None),
-        other => Err(format!("expected all, config-only or none, found {other:?}")),
-    }
-}
-
-fn messages(handling: Handling, servers: Servers, args: &mut Args<'_>) -> Result<Step, String> {
-    let pattern = Pattern::read(args)?;
-    for id in pattern.nodes() {
-        servers.check(id)?;
-    }
-    Ok(Step::Messages(handling, pattern))
-}
-
-fn cut(servers: Servers, args: &mut Args<'_>) -> Result<Step, String> {
-    let (from, to) = link(args.word("a link such as n1->n2")?)?;
-    let senders = servers.side(from)?;
-    let receivers = servers.side(to)?;
-
-    let links = senders.iter().flat_map(|from| receivers.iter().map(|to| (*from, *to)));
-    Ok(Step::Cut(links.collect()))
-}
-
-fn propose(servers: Servers, args: &mut Args<'_>) -> Result<Step, String> {
-    let node = servers.next(args)?;
-    let count = std::iter::from_fn(|| args.next()).count() as u64;
-    if count == 0 && !args.has("size") {
-        return Err("missing argument: expected a command to propose".to_owned());
-    }
-    Ok(Step::Propose { node, count })
-}
-
-fn boot(servers: Servers, args: &mut Args<'_>) -> Result<Step, String> {
-    let node = servers.next(args)?;
-    let term = args.optional("term", read_term)?;
-    let voter = |text: &str| servers.parse_node(text).map(NodeId);
-    let vote = args.optional("vote", option(voter))?;
-    let log = args.optional("log", |log| entries_after(LogIndex::ZERO, strip_parentheses(log)))?;
-    Ok(Step::Boot { node, term, vote, log })
-}
-
-/// Reads the arguments that follow the node in the operator command `name`.
-fn request(name: &str, args: &mut Args<'_>, setup: &Setup) -> Result<Input, String> {
-    let servers = Servers(setup.nodes);
-    Ok(match name {
-        "change" => {
-            Input::ChangeConfig(Box::new(read_change(args, || Ok(setup.options.settings()))?))
-        }
-        "transfer" => Input::TransferLeader(TransferRequest {
-            to: args.get("to", None, option(|text| servers.parse_node(text).map(NodeId)))?,
-            replace: args.take_word("replace"),
-        }),
-        "campaign" => Input::Campaign { min_term: args.get("min-term", Term::ZERO, read_term)? },
-        "eligibility" => {
-            let priority = args.value("priority").ok_or("priority= is missing")?;
-            let priority = at_most(priority, u8::MAX.into())? as u8;
-            Input::SetEligibility { priority, can_lead: args.get("lead", true, switch)? }
-        }
-        "capacity" => Input::Capacity(capacity(args)?),
-        "unreachable" => Input::Unreachable(NodeId(servers.next(args)?)),
-        "disable" => Input::Disable(DisableReason::Operator(0)),
-        "enable" => Input::Enable,
-        "shutdown" => Input::Shutdown,
-        "cancel-transfer" => Input::CancelTransfer,
-        "step-down" => Input::StepDown,
-        "forget-leader" => Input::ForgetLeader,
-        // Only `snapshot` is left among the commands that `read` passes.
-        _ => Input::TakeSnapshot,
-    })
 }

@@ -9,8 +9,10 @@ use raft_core::{
     Configuration, ConfigurationParts, DisableReason, Entries, Entry, EntryKind, HardState,
     LogIndex, LogPosition, NodeId, Settings, SnapshotMeta, Status, Term, Ticket,
 };
+use raft_json::Value;
+use serde::{Serialize, de::DeserializeOwned};
 
-use super::parse::{list, node_id, number};
+use super::parse::{self, list, node_id, number, switch};
 
 /// Returns the default entry for `position`, used when a script specifies only a term. The payload
 /// is the position as text, so entries at equal positions are equal.
@@ -243,6 +245,52 @@ fn read_content(at: LogPosition, content: &str) -> Result<Entry, String> {
     })
 }
 
+/// Sets the field of `record` (options or settings) named by `key`. For example,
+/// `election-min=100ms` sets `election_min_ns`. The names are those of the serialised form, so
+/// scripts can set a new option without any change here.
+pub(super) fn set_field<T: Serialize + DeserializeOwned>(
+    record: &mut T,
+    key: &str,
+    text: &str,
+) -> Result<(), String> {
+    let mut json = raft_json::to_value(&*record).map_err(|error| error.to_string())?;
+    let fields = json.as_object_mut().ok_or("the options do not serialise as an object")?;
+    let name = key.replace('-', "_");
+    let duration_name = format!("{name}_ns");
+
+    // The value decides which field is meant: `check-quorum=on` sets `check_quorum`, and
+    // `check-quorum=300ms` sets `check_quorum_ns`.
+    let has_duration_field = fields.contains_key(&duration_name);
+    let value =
+        if has_duration_field && (!fields.contains_key(&name) || parse::duration(text).is_ok()) {
+            Some((duration_name, Value::from(parse::duration(text)?)))
+        } else {
+            match fields.get(&name) {
+                Some(Value::Bool(_)) => Some((name, Value::from(switch(text)?))),
+                Some(Value::Number(_)) => Some((name, Value::from(number(text)?))),
+                Some(Value::String(_)) => Some((name, Value::from(text))),
+                _ => None,
+            }
+        };
+    let Some((name, value)) = value else {
+        let known = fields.keys().map(|key| key.trim_end_matches("_ns").replace('_', "-"));
+        let known = known.collect::<Vec<_>>().join(", ");
+        return Err(format!("unknown option {key}; expected one of {known}"));
+    };
+
+    fields.insert(name, value);
+    *record = raft_json::from_value(json).map_err(|error| error.to_string())?;
+    Ok(())
+}
+
+/// Calls [`set_field`] for each of `fields`, in order.
+pub(super) fn set_fields<T: Serialize + DeserializeOwned>(
+    record: &mut T,
+    fields: &[(String, String)],
+) -> Result<(), String> {
+    fields.iter().try_for_each(|(key, text)| set_field(record, key, text))
+}
+
 /// Formats the field `name` of `status` as `name=value`. Nested fields are named with dots, such as
 /// `queues.reads`.
 ///
@@ -273,8 +321,7 @@ const NODE_FIELDS: &[&str] = &["node", "vote", "leader"];
 
 /// Formats a JSON value compactly, without quotes or spaces between elements. A log position
 /// becomes `term/index`.
-fn compact_json(value: &raft_json::Value) -> String {
-    use raft_json::Value;
+fn compact_json(value: &Value) -> String {
     match value {
         Value::Null => "none".to_owned(),
         Value::String(text) => text.clone(),

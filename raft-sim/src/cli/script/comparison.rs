@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use raft_cluster::script::{Command, ScriptFile, Step};
+use raft_cluster::script::{Action, Command, Scenario};
 
 use super::LoadedScript;
 use crate::{
@@ -69,7 +69,7 @@ impl Comparison {
     /// Compares the output of the test runner of `raft-core`. `is_mistake` tells whether an error is the
     /// fault of the script, and not of the system.
     pub(super) fn of_test_runner(
-        file: &ScriptFile,
+        file: &Scenario,
         bless: Option<&Path>,
         is_mistake: impl Fn(&str) -> bool,
     ) -> Result<Self, CliError> {
@@ -134,7 +134,7 @@ impl Comparison {
     }
 
     fn of_all(
-        file: &ScriptFile,
+        file: &Scenario,
         outputs: &[Vec<String>],
         bless: Option<&Path>,
     ) -> Result<Self, CliError> {
@@ -162,5 +162,6 @@ impl Comparison {
 /// Returns whether the error `why` is that of `command`, and the command only prints. Such an error
 /// is a mistake in the script, such as a misspelt field.
 fn failed_to_print(command: &Command, why: &str) -> bool {
-    matches!(command.step, Step::Show { .. } | Step::Details) && why.starts_with(&command.blame(""))
+    matches!(command.action(), Some(Action::Show { .. } | Action::Details(_)))
+        && why.starts_with(&command.blame(""))
 }

@@ -77,17 +77,6 @@ impl Player<'_, '_> {
         !self.agenda.take(is_restart).is_empty()
     }
 
-    /// Lets `nanos` pass without ticking any server. Faults still end at their time.
-    pub(super) fn wait(&mut self, nanos: Ns) -> PlayResult {
-        let end = self.world.watch.now.saturating_add(nanos);
-        while self.agenda.next_at().is_some_and(|at| at <= end) {
-            self.follow_agenda()?;
-        }
-
-        self.world.watch.now = end;
-        Ok(())
-    }
-
     /// Moves the clock to the next event of the agenda, and handles it.
     pub(super) fn follow_agenda(&mut self) -> PlayResult {
         let Some((at, event)) = self.agenda.pop() else { return Ok(()) };

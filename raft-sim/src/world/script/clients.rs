@@ -5,8 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use raft_cluster::script::{Fields, RequestArguments};
-use raft_core::{LogIndex, NodeId, ReadLevel, Role};
+use raft_cluster::script::{
+    Fields, Proposals, Reads,
+    interpreter::{Runner, run_for},
+};
+use raft_core::{LogIndex, NodeId, Priority, ReadLevel, Role};
 
 use super::{Halt, PlayResult, Player, host_index};
 use crate::{
@@ -46,23 +49,8 @@ struct RequestSpec {
     size: u64,
 }
 
-impl RequestSpec {
-    fn new(arguments: RequestArguments) -> Self {
-        Self {
-            with: Terms { low: arguments.is_low, within_ns: arguments.deadline, labelled: false },
-            least: arguments.min_index.unwrap_or_default(),
-            ..Self::default()
-        }
-    }
-}
-
 impl Player<'_, '_> {
-    pub(super) fn propose(
-        &mut self,
-        id: u64,
-        count: u64,
-        arguments: RequestArguments,
-    ) -> PlayResult {
+    pub(super) fn propose(&mut self, id: u64, proposals: &Proposals) -> PlayResult {
         let shortest =
             Command { op: 0, call: Call::Put { key: KEY, value: FIRST_VALUE } }.encode(0);
         let options = self.world.script.options.get(&NodeId(id));
@@ -70,33 +58,35 @@ impl Player<'_, '_> {
             return Err(Halt::Unsimulated("commands that fit this `entry-bytes-max`"));
         }
 
-        let sizes = (0..count).map(|_| 0).chain(arguments.size);
+        let last = self.world.hosts[host_index(id)].view.last.index;
+        let room = proposals.upto.map_or(u64::MAX, |upto| upto.since(last));
+        let count = room.min(proposals.contents.len() as u64);
+        let sizes = (0..count).map(|_| 0).chain(proposals.size);
+
+        let low = proposals.priority == Some(Priority::Low);
+        let with = Terms { low, within_ns: proposals.deadline, labelled: false };
         self.request(
             id,
-            sizes.map(|size| RequestSpec { size, ..RequestSpec::new(arguments) }).collect(),
+            sizes.map(|size| RequestSpec { size, with, ..RequestSpec::default() }).collect(),
         )
     }
 
-    pub(super) fn read(
-        &mut self,
-        id: u64,
-        count: u64,
-        level: Option<ReadLevel>,
-        arguments: RequestArguments,
-    ) -> PlayResult {
-        // A read with options may also be served by a follower.
-        let anywhere = level.is_some() || arguments != RequestArguments::default();
-        let level = match level {
+    pub(super) fn read(&mut self, id: u64, reads: Reads) -> PlayResult {
+        let level = match reads.level {
             Some(ReadLevel::Lease) => Level::Lease,
             Some(ReadLevel::ThroughLog) => Level::ThroughLog,
             Some(ReadLevel::Local) => Level::Local,
             _ => Level::Linearizable,
         };
 
-        let how = ReadHow { level, anywhere, ..ReadHow::default() };
-        let spec =
-            RequestSpec { call: Some(Call::Get { key: KEY }), how, ..RequestSpec::new(arguments) };
-        self.request(id, vec![spec; count as usize])
+        let spec = RequestSpec {
+            call: Some(Call::Get { key: KEY }),
+            how: ReadHow { level, anywhere: reads.has_options(), ..ReadHow::default() },
+            with: Terms { low: false, within_ns: reads.deadline, labelled: false },
+            least: reads.min_index.unwrap_or_default(),
+            size: 0,
+        };
+        self.request(id, vec![spec; reads.count as usize])
     }
 
     pub(super) fn call(&mut self, id: u64, kind: &str, fields: &Fields) -> PlayResult {
@@ -126,7 +116,7 @@ impl Player<'_, '_> {
                     self.request(id, vec![RequestSpec::default()])?;
                 }
             }
-            self.run_for(pause.min(end - self.world.watch.now), &all)?;
+            run_for(self, pause.min(end - self.now()), &all)?;
         }
 
         let answer = if self.has_acknowledged_from(first_op) { "yes" } else { "no" };

@@ -1,6 +1,8 @@
-//! The commands that complete and fail writes.
+//! The pending writes, and the command that fails one.
 
-use super::{Halt, PlayResult, Player, host_index};
+use raft_cluster::script::interpreter::{Runner, select_writes};
+
+use super::{PlayResult, Player, host_index};
 use crate::{units::Ns, world::Event};
 
 impl Player<'_, '_> {
@@ -18,7 +20,7 @@ impl Player<'_, '_> {
     }
 
     /// Returns when the next write of node `n` can complete, and its number.
-    pub(super) fn next_write(&self, n: usize) -> Option<(Ns, u64)> {
+    pub(super) fn earliest_write(&self, n: usize) -> Option<(Ns, u64)> {
         let host = &self.world.hosts[n];
         let hangs_until = host.condition.disk_hangs_until;
         let due = |write: u64| match self.servers[n].writes_due.get(&write) {
@@ -30,7 +32,9 @@ impl Player<'_, '_> {
 
     /// Returns the number of a write of node `n` that can complete now.
     pub(super) fn due_write(&self, n: usize) -> Option<u64> {
-        self.next_write(n).filter(|(due, _)| *due <= self.world.watch.now).map(|(_, write)| write)
+        self.earliest_write(n)
+            .filter(|(due, _)| *due <= self.world.watch.now)
+            .map(|(_, write)| write)
     }
 
     /// Returns the event in which the pending write number `sequence` of node `n` completes.
@@ -38,41 +42,12 @@ impl Player<'_, '_> {
         Event::WriteDone { node: n as u8, boot: self.world.hosts[n].boot, sequence }
     }
 
-    /// Completes the writes of `id` that are pending now, or only the `nth`.
-    pub(super) fn sync(&mut self, id: u64, nth: Option<usize>) -> PlayResult {
-        let n = host_index(id);
-        for write in self.select_writes(id, nth)? {
-            self.dispatch_and_finish(n, self.completion(n, write))?;
-        }
-        Ok(())
-    }
-
     pub(super) fn fail_write(&mut self, id: u64, nth: usize) -> PlayResult {
-        self.select_writes(id, Some(nth))?;
+        let write = select_writes(self, id, Some(nth))?[0];
         self.world.hosts[host_index(id)].write_fails = true;
-        self.sync(id, Some(nth))?;
+        self.complete_write(id, write)?;
 
         self.servers[host_index(id)].has_halted = self.cancel_restart(host_index(id));
         Ok(())
-    }
-
-    fn select_writes(&self, id: u64, nth: Option<usize>) -> Result<Vec<u64>, Halt> {
-        self.require_up(id)?;
-        let host = &self.world.hosts[host_index(id)];
-        let pending: Vec<u64> = host.disk.incomplete().collect();
-
-        let selected = match nth {
-            _ if pending.is_empty() => Err(format!("n{id} has no pending write to sync")),
-            _ if host.condition.disk_hangs(self.world.watch.now) => {
-                Err(format!("the disk of n{id} hangs"))
-            }
-            None => Ok(pending),
-            Some(nth) => pending.get(nth).map(|write| vec![*write]).ok_or(format!(
-                "n{id} has no pending write number {}; it has {} pending writes",
-                nth + 1,
-                pending.len()
-            )),
-        };
-        selected.map_err(Halt::NoMatch)
     }
 }

@@ -25,7 +25,20 @@ enum Work {
 }
 
 impl Player<'_, '_> {
-    pub(super) fn set_speeds(&mut self, nodes: &[u64], speeds: Speeds) -> PlayResult {
+    pub(super) fn drive(&mut self, nodes: &[u64], speeds: Speeds) -> PlayResult {
+        if speeds.slow_apply.or(speeds.slow_fetch).or(speeds.slow_snapshot).is_some() {
+            self.set_slow_work(nodes, speeds)?;
+        }
+        if let Some(is_slow) = speeds.slow_disk {
+            for id in nodes {
+                self.servers[host_index(*id)].auto_disk = !is_slow;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sets all speeds but that of the disk, and completes the work that no longer waits.
+    fn set_slow_work(&mut self, nodes: &[u64], speeds: Speeds) -> PlayResult {
         self.with_work(|player| {
             for id in nodes {
                 let slow = &mut player.servers[host_index(*id)].slow;

@@ -1,6 +1,6 @@
 //! The commands that print the state of a node, as far as every Raft implementation has it.
 
-use raft_cluster::script::status_field;
+use raft_cluster::script::{interpreter::Runner, status_field};
 use raft_core::{LogIndex, LogPosition, NodeId, Role};
 use raft_json::json;
 
@@ -29,11 +29,6 @@ fn field(view: &NodeView, name: &str) -> Option<String> {
 }
 
 impl Player<'_, '_> {
-    /// Adds `lines` to the trace line of the latest event.
-    pub(super) fn print(&mut self, lines: Vec<String>) {
-        self.world.watch.field("printed", || json!(lines));
-    }
-
     /// Adds a line that is never compared with the expected output.
     pub(super) fn remark(&mut self, line: String) {
         self.world.watch.field("remark", || json!(line));
@@ -54,12 +49,6 @@ impl Player<'_, '_> {
         let names: Vec<String> = self.winners.drain(..).map(|id| id.to_string()).collect();
         let list = if names.is_empty() { "none".to_owned() } else { names.join(",") };
         self.print(vec![format!("elected={list}")]);
-        Ok(())
-    }
-
-    pub(super) fn print_logs(&mut self, nodes: &[u64], upto: LogIndex) -> PlayResult {
-        nodes.iter().try_for_each(|id| self.require_up(*id))?;
-        self.print(nodes.iter().map(|id| self.log(*id, upto)).collect());
         Ok(())
     }
 
@@ -86,15 +75,6 @@ impl Player<'_, '_> {
             }
         }
         positions
-    }
-
-    /// Formats the terms of the entries of `id`.
-    fn log(&self, id: u64, upto: LogIndex) -> String {
-        let base = self.world.hosts[host_index(id)].view.base;
-        let positions = self.positions(id).into_iter().filter(|position| position.index <= upto);
-        let terms: Vec<String> = positions.map(|position| position.term.to_string()).collect();
-        let from = if base.index.0 > 1 { format!(" from {}:", base.index) } else { String::new() };
-        format!("n{id} log{from} {}", terms.join(",")).trim_end().to_owned()
     }
 
     pub(super) fn print_fields(&mut self, id: u64, fields: &[String]) -> PlayResult {
@@ -126,6 +106,16 @@ impl Player<'_, '_> {
             values.push(status_field(&status, name).map_err(Halt::Failed)?);
         }
         Ok(Some(values))
+    }
+
+    /// Reports that a command such as `progress` is skipped, unless the test runner also plays the
+    /// script and prints its output.
+    pub(super) fn skip_details(&mut self) -> PlayResult {
+        if !self.world.family.is_core || self.scenario.needs_simulator() {
+            let line = "skipped, because only the test runner of raft-core has these details";
+            self.print(vec![line.to_owned()]);
+        }
+        Ok(())
     }
 
     pub(super) fn print_status(&mut self, nodes: &[u64]) -> PlayResult {

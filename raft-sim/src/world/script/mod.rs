@@ -4,8 +4,8 @@
 //! messages, writes and timers until a command selects them. Each event then goes through the same
 //! code as in any other run, so the oracles and the trace need no special case.
 //!
-//! The meaning of each command is that of `raft-cluster`: the clock moves only when a command moves
-//! it, and a node sees a timeout only when a command ticks it.
+//! The interpreter of `raft-cluster` performs each command, on the primitives in `runner.rs`. The
+//! clock moves only when a command moves it, and a node sees a timeout only when a command ticks it.
 
 mod agenda;
 mod clients;
@@ -15,13 +15,17 @@ mod handover;
 mod inspect;
 mod messages;
 mod operator;
+mod runner;
 mod servers;
 pub(crate) mod support;
 mod time;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use raft_cluster::script::{Command, Extension, RequestArguments, Scenario, Step};
+use raft_cluster::script::{
+    Action, Command, Scenario, Step,
+    interpreter::{self, Halt, PlayResult, Runner},
+};
 use raft_core::{Configuration, LogIndex, LogPosition, NodeId, Options, Term};
 use raft_json::json;
 
@@ -69,21 +73,6 @@ pub(super) struct Scripted {
     /// The first reason why the run did not follow the script, such as a command that failed.
     pub(super) failure: Option<String>,
 }
-
-/// The reason why a command did not complete.
-enum Halt {
-    /// The run is over, because a rule was violated.
-    Over,
-    /// The command does not apply now, for example because it selects no message or write. The
-    /// following commands can still run.
-    NoMatch(String),
-    /// The command cannot be performed.
-    Failed(String),
-    /// Only the test runner of `raft-core` can do what this phrase describes.
-    Unsimulated(&'static str),
-}
-
-type PlayResult = Result<(), Halt>;
 
 /// A world whose events happen in the order of a script.
 struct Player<'w, 's> {
@@ -184,9 +173,8 @@ impl World<'_> {
         }
         let followed = finished && player.world.script.failure.is_none();
 
-        let converges = scenario.extensions().any(|extension| *extension == Extension::Converge);
         let last_line = scenario.commands.last().map_or(0, |command| command.line);
-        let should_continue = followed && (continues || converges);
+        let should_continue = followed && (continues || scenario.converges());
         let can_continue = if should_continue { player.announce_end(last_line) } else { false };
 
         core::mem::swap(&mut player.fates, &mut player.world.fates);
@@ -226,7 +214,8 @@ impl<'w, 's> Player<'w, 's> {
         let mut calm = Fates::new(&keyless, false);
         calm.heal(0, 0);
 
-        let server = Server { auto_disk: scenario.setup.auto_disk, ..Server::default() };
+        let auto_disk = scenario.setup.speeds.slow_disk == Some(false);
+        let server = Server { auto_disk, ..Server::default() };
         Self {
             fates: core::mem::replace(&mut world.fates, calm),
             scheduled_clients: world.probe_client(),
@@ -262,9 +251,9 @@ impl<'w, 's> Player<'w, 's> {
             Err(Halt::Over) => return false,
             Err(Halt::NoMatch(why)) => (why, true),
             Err(Halt::Failed(why)) => (why, false),
-            Err(Halt::Unsimulated(what)) => {
+            Err(halt @ Halt::Unsimulated(_)) => {
                 self.world.watch.field("unsimulated", || json!(true));
-                (format!("only the test runner of raft-core supports {what}"), false)
+                (halt.to_string(), false)
             }
         };
         if command.is_optional && self.world.watch.events < self.world.schedule.plan.events_max {
@@ -298,15 +287,15 @@ impl<'w, 's> Player<'w, 's> {
     /// Records the start of `command` as an event, which includes the crash that it causes, if any.
     fn announce(&mut self, command: &Command) -> PlayResult {
         self.begin_step(command.line, &command.text, command.caption.as_deref());
-        match command.step {
-            Step::PowerLoss { node, .. } if self.servers[host_index(node)].has_halted => {
+        match command.action() {
+            Some(&Action::PowerLoss { node, .. }) if self.servers[host_index(node)].has_halted => {
                 self.servers[host_index(node)].has_halted = false;
             }
-            Step::PowerLoss { node, .. } if !self.is_up(host_index(node)) => {
+            Some(&Action::PowerLoss { node, .. }) if !self.is_running(node) => {
                 return self.end_event().and_then(|()| self.require_up(node));
             }
-            Step::PowerLoss { node, keep } => self.lose_power(host_index(node), keep),
-            Step::Boot { node, .. } => self.lose_power(host_index(node), 0),
+            Some(&Action::PowerLoss { node, keep }) => self.lose_power(host_index(node), keep),
+            Some(&Action::Boot { node, .. }) => self.lose_power(host_index(node), 0),
             _ => {}
         }
         self.end_event()
@@ -315,111 +304,58 @@ impl<'w, 's> Player<'w, 's> {
     fn perform(&mut self, command: &Command) -> PlayResult {
         if command.is_optional {
             let World { family, kind, .. } = &self.world;
-            support::check_command(command, &self.scenario.setup, *family, kind)
-                .map_err(Halt::Failed)?;
+            support::check_command(command, *family, kind).map_err(Halt::Failed)?;
         }
 
-        let step = &command.step;
-        let Some(extension) = &command.extension else { return self.perform_step(step) };
-        match (step, extension) {
-            (_, Extension::Drive { nodes, speeds }) => {
-                self.set_speeds(nodes, *speeds).and_then(|()| self.perform_step(step))
+        match &command.step {
+            step @ (Step::Run { .. } | Step::Act(Action::Probe(_))) => {
+                self.running(|player| interpreter::perform(player, step))
             }
-            (Step::Boot { node, .. } | Step::Restart(node), Extension::Start(arguments)) => self
-                .prepare_start(host_index(*node), arguments)
-                .and_then(|()| self.perform_step(step)),
-            (Step::Propose { node, count }, Extension::Request(arguments)) => {
-                self.propose(*node, *count, *arguments)
-            }
-            (Step::Read { node, count, level }, Extension::Request(arguments)) => {
-                self.read(*node, *count, *level, *arguments)
-            }
-            (Step::Propose { node, count }, Extension::UpTo(index)) => {
-                let room = index.since(self.world.hosts[host_index(*node)].view.last.index);
-                self.propose(*node, room.min(*count), RequestArguments::default())
-            }
-            (Step::Log(nodes), Extension::UpTo(index)) => self.print_logs(nodes, *index),
-            (Step::Elect { node, with }, Extension::VotesOnly) => {
-                self.elect(*node, with.as_deref(), messages::is_append)
-            }
-            _ => self.perform_extension(extension),
+            step => interpreter::perform(self, step),
         }
     }
 
-    fn perform_extension(&mut self, extension: &Extension) -> PlayResult {
-        match *extension {
-            Extension::ClockBehind { node, nanos } => self.set_clock(node, -i128::from(nanos)),
-            Extension::Applied { node, index } => self.apply(node, index),
-            Extension::FailWrite { node, nth } => self.fail_write(node, nth),
-            Extension::Answer { node } => self.complete_read(node),
-            Extension::Take { node, fails } => self.complete_snapshot(node, fails),
-            Extension::Ship { from, to, outcome } => self.ship_newest(from, to, outcome),
-            Extension::Replicate { from, to, upto } => self.replicate(from, to, upto),
-            Extension::Probe(nanos) => self.running(|player| player.probe(nanos)),
-            Extension::Leaders => self.print_winners(),
-            Extension::Fault { ref kind, ref fields } => self.inject(kind, fields),
-            Extension::Call { node, ref kind, ref fields } => self.call(node, kind, fields),
-            // These apply before and after the whole script.
-            Extension::Ignore(_) | Extension::Converge => Ok(()),
-            _ => Err(Halt::Unsimulated("this command")),
-        }
-    }
-
-    fn perform_step(&mut self, step: &Step) -> PlayResult {
-        match step {
-            Step::Start => self.ids().into_iter().try_for_each(|id| self.start(host_index(id))),
-            Step::Drive { nodes, auto_disk } => {
-                for id in nodes {
-                    self.servers[host_index(*id)].auto_disk = *auto_disk;
-                }
-                Ok(())
+    fn perform_action(&mut self, action: &Action) -> PlayResult {
+        match action {
+            Action::Start(setup) => {
+                self.drive(&setup.ids(), setup.speeds)?;
+                self.ids().into_iter().try_for_each(|id| self.start(host_index(id)))
             }
-            Step::Boot { node, term, vote, log } => {
-                self.write_disk(host_index(*node), *term, *vote, log.as_ref());
-                self.require_possible_disk(*node)?;
+            Action::Drive { nodes, speeds } => self.drive(nodes, *speeds),
+            Action::Boot { node, changes } => self.boot_with(*node, changes),
+            Action::Restart { node, options } => {
+                self.configure(host_index(*node), options)?;
                 self.start(host_index(*node))
             }
-            Step::Restart(node) => self.restart(*node),
-            Step::Sync { node, nth } => self.sync(*node, *nth),
-            Step::Operate(node, request) => self.operate(*node, request),
-            Step::Expire(node, timeout) => self.expire(*node, *timeout),
-            Step::Advance(nanos) => self.advance_to(self.world.watch.now.saturating_add(*nanos)),
-            Step::Wait(nanos) => self.wait(*nanos),
-            Step::Tick(node) => {
+            Action::Tick(node) => {
                 self.require_awake(*node).and_then(|()| self.tick(host_index(*node)))
             }
-            Step::Clock { node, ahead } => self.set_clock(*node, (*ahead).into()),
-            Step::Run { nanos, nodes } => self.running(|player| player.run_for(*nanos, nodes)),
-            Step::Elect { node, with } => self.elect(*node, with.as_deref(), |_, _| false),
-            Step::Messages(handling, pattern) => self.handle(*handling, pattern),
-            Step::Stabilize(nodes) => self.settle(nodes, |_, _| false),
-            Step::Cut(links) => self.cut(links.iter().copied()),
-            Step::Isolate(nodes) => self.isolate(nodes),
-            Step::Heal => self.heal(),
-            Step::Propose { node, count } => {
-                self.propose(*node, *count, RequestArguments::default())
-            }
-            Step::Read { node, count, level } => {
-                self.read(*node, *count, *level, RequestArguments::default())
-            }
-            Step::Log(nodes) => self.print_logs(nodes, LogIndex(u64::MAX)),
-            Step::Show { node, fields } => self.print_fields(*node, fields),
-            Step::Status(nodes) => self.print_status(nodes),
-            Step::Net => self.print_messages(),
-            Step::Details if !self.world.family.is_core || self.scenario.needs_simulator() => {
-                self.print(vec![
-                    "skipped, because only the test runner of raft-core has these details"
-                        .to_owned(),
-                ]);
-                Ok(())
-            }
-            Step::PowerLoss { .. } | Step::Details | Step::Nothing => Ok(()),
+            Action::Clock { node, offset } => self.set_clock(*node, *offset),
+            Action::Heal => self.heal(),
+            Action::FailWrite { node, nth } => self.fail_write(*node, *nth),
+            Action::Applied { node, index } => self.apply(*node, *index),
+            Action::Answer { node, .. } => self.complete_read(*node),
+            Action::Take { node, fails } => self.complete_snapshot(*node, *fails),
+            Action::Ship { from, to, outcome } => self.ship_newest(*from, *to, *outcome),
+            Action::Propose { node, proposals } => self.propose(*node, proposals),
+            Action::Read { node, reads } => self.read(*node, *reads),
+            Action::Operate { node, request, .. } => self.operate(*node, request),
+            Action::Status(nodes) => self.print_status(nodes),
+            Action::Show { node, fields } => self.print_fields(*node, fields),
+            Action::Details(_) => self.skip_details(),
+            Action::Replicate { from, to, upto } => self.replicate(*from, *to, *upto),
+            Action::Probe(nanos) => self.probe(*nanos),
+            Action::Leaders => self.print_winners(),
+            Action::Fault { kind, fields } => self.inject(kind, fields),
+            Action::Call { node, kind, fields } => self.call(*node, kind, fields),
+            Action::Test(_) => Err(Halt::Unsimulated("this command")),
+            // The crash is part of the event that announces the command.
+            Action::PowerLoss { .. } => Ok(()),
+            // Only the test runner prints the lines that these commands filter.
+            Action::Mute(_) | Action::Unmute(_) => Ok(()),
+            // These apply before and after the whole script.
+            Action::Ignore(_) | Action::Converge => Ok(()),
         }
-    }
-
-    /// Returns the ids of the script's servers.
-    fn ids(&self) -> Vec<u64> {
-        (1..=self.scenario.setup.nodes).collect()
     }
 
     fn is_up(&self, n: usize) -> bool {
@@ -433,13 +369,6 @@ impl<'w, 's> Player<'w, 's> {
             Err(Halt::Unsimulated("a command for a node that has halted"))
         } else {
             Err(Halt::Failed(format!("n{id} is down")))
-        }
-    }
-
-    fn require_awake(&self, id: u64) -> PlayResult {
-        match self.world.paused_until(host_index(id)) {
-            Some(_) => Err(Halt::Failed(format!("n{id} is paused"))),
-            None => self.require_up(id),
         }
     }
 

@@ -1,6 +1,6 @@
 //! The commands that pass requests of operators and inject the faults of a schedule.
 
-use raft_cluster::script::Fields;
+use raft_cluster::script::{Fields, interpreter::Runner};
 use raft_core::Input;
 use raft_json::json;
 

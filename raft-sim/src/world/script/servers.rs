@@ -1,7 +1,7 @@
 //! The commands that start and stop servers, and rewrite their disks.
 
-use raft_cluster::script::StartArguments;
-use raft_core::{Entries, NodeId, Term};
+use raft_cluster::script::{BootChanges, OptionChanges};
+use raft_core::{Entries, LogIndex, NodeId, Term};
 
 use super::{Halt, PlayResult, Player, host_index};
 use crate::{
@@ -22,14 +22,6 @@ impl Player<'_, '_> {
         self.finish_work(n, 0)
     }
 
-    pub(super) fn restart(&mut self, id: u64) -> PlayResult {
-        if self.is_up(host_index(id)) {
-            let why = format!("n{id} is running; stop it with `power-loss n{id}` first");
-            return Err(Halt::Failed(why));
-        }
-        self.start(host_index(id))
-    }
-
     /// Stops node `n`. The first `keep` of its pending writes survive.
     pub(super) fn lose_power(&mut self, n: usize, mut keep: u64) {
         let world = &mut *self.world;
@@ -40,13 +32,29 @@ impl Player<'_, '_> {
         self.transfers.retain(|transfer| usize::from(transfer.from) != n);
     }
 
-    /// Gives node `n` the options and the disk of its next start.
-    pub(super) fn prepare_start(&mut self, n: usize, arguments: &StartArguments) -> PlayResult {
+    /// Rewrites the options and the disk of `id`, which is down, and starts it.
+    pub(super) fn boot_with(&mut self, id: u64, changes: &BootChanges) -> PlayResult {
+        let n = host_index(id);
+        let log = changes.log.as_ref().map(|log| log.after(LogIndex::ZERO)).transpose()?;
+
+        self.configure(n, &changes.options)?;
+        self.prepare_disk(n, changes)?;
+        self.write_disk(n, changes.term, changes.vote, log.as_ref());
+        self.require_possible_disk(id)?;
+        self.start(n)
+    }
+
+    /// Gives node `n` the options of its next start.
+    pub(super) fn configure(&mut self, n: usize, changes: &OptionChanges) -> PlayResult {
         if let Some(options) = self.world.script.options.get_mut(&self.world.hosts[n].id) {
-            arguments.configure(options).map_err(Halt::Failed)?;
+            changes.apply(options)?;
             options.validate().map_err(|why| Halt::Failed(why.to_string()))?;
         }
+        Ok(())
+    }
 
+    /// Wipes or replaces the disk of node `n`, and sets its vote promise, as `arguments` request.
+    fn prepare_disk(&mut self, n: usize, arguments: &BootChanges) -> PlayResult {
         let replacements: u64 = self.world.hosts.iter().map(|host| host.incarnation - 1).sum();
         let host = &mut self.world.hosts[n];
         let node = host.id;
@@ -81,7 +89,7 @@ impl Player<'_, '_> {
     }
 
     /// Replaces the given parts of the disk of node `n`, which is down.
-    pub(super) fn write_disk(
+    fn write_disk(
         &mut self,
         n: usize,
         term: Option<Term>,
@@ -114,7 +122,7 @@ impl Player<'_, '_> {
 
     /// Fails if no run could have written the disk of `id`. The node would reject such a disk, and
     /// the oracles would blame the node for the script's mistake.
-    pub(super) fn require_possible_disk(&self, id: u64) -> PlayResult {
+    fn require_possible_disk(&self, id: u64) -> PlayResult {
         let disk = &self.world.hosts[host_index(id)].disk;
         let current = disk.image.hard.term;
         let terms = disk.ids.iter().map(|entry| entry.position.term);

@@ -1,6 +1,6 @@
 //! Decides whether a system can perform every step of a script.
 
-use raft_cluster::script::{Command, Extension, Scenario, Setup, Step};
+use raft_cluster::script::{Action, Command, Reads, Scenario, Step};
 use raft_core::{Capacity, ConfigAction, ConfigChange, ConfigExpect, Input, ReadLevel};
 
 use super::inspect::FIELDS;
@@ -51,8 +51,7 @@ pub(crate) fn check(scenario: &Scenario, family: ProcessFns, kind: &Kind) -> Res
         let is_last = number == scenario.commands.len();
         check_names(command, scenario, is_last, kind).map_err(|why| command.blame(&why))?;
         if !command.is_optional {
-            check_command(command, &scenario.setup, family, kind)
-                .map_err(|why| command.blame(&why))?;
+            check_command(command, family, kind).map_err(|why| command.blame(&why))?;
         }
     }
     Ok(())
@@ -60,8 +59,8 @@ pub(crate) fn check(scenario: &Scenario, family: ProcessFns, kind: &Kind) -> Res
 
 /// Returns the rules that `scenario` switches off.
 pub(crate) fn ignored_rules(scenario: &Scenario) -> impl Iterator<Item = Rule> {
-    scenario.extensions().filter_map(|extension| match extension {
-        Extension::Ignore(id) => Rule::from_id(id),
+    scenario.actions().filter_map(|action| match action {
+        Action::Ignore(id) => Rule::from_id(id),
         _ => None,
     })
 }
@@ -73,7 +72,7 @@ fn check_names(
     is_last: bool,
     kind: &Kind,
 ) -> Result<(), String> {
-    if let Step::Operate(_, request) = &command.step
+    if let Some(Action::Operate { request, .. }) = command.action()
         && let requested = operation(request, &NodeView::default(), kind)?
         && let Some(id) = requested.nodes().into_iter().find(|id| *id > scenario.setup.nodes)
     {
@@ -86,19 +85,19 @@ fn check_names(
         {
             return Err("this link leads from a node to itself; name two nodes".to_owned());
         }
-        Step::Show { .. } | Step::Log(_) if command.is_optional => {
+        Step::Act(Action::Show { .. }) | Step::Log { .. } if command.is_optional => {
             return Err("the output of this command is expected, so remove `try`".to_owned());
         }
         _ => {}
     }
 
-    match &command.extension {
-        Some(Extension::Ignore(id)) if Rule::from_id(id).is_none() => {
+    match command.action() {
+        Some(Action::Ignore(id)) if Rule::from_id(id).is_none() => {
             Err(format!("there is no rule `{id}`; docs/reference/rules.md lists the rules"))
         }
-        Some(Extension::Converge) if !is_last => Err("this must be the last command".to_owned()),
-        Some(Extension::Call { kind, fields, .. }) => script_fields::call(kind, fields).map(drop),
-        Some(Extension::Fault { kind, fields }) => match script_fields::fault(kind, fields)? {
+        Some(Action::Converge) if !is_last => Err("this must be the last command".to_owned()),
+        Some(Action::Call { kind, fields, .. }) => script_fields::call(kind, fields).map(drop),
+        Some(Action::Fault { kind, fields }) => match script_fields::fault(kind, fields)? {
             Fault::Upkeep { .. } if !reaches_upkeep(scenario) => {
                 Err("this needs `fault strict` and `converge`".to_owned())
             }
@@ -120,22 +119,22 @@ fn check_names(
 /// Returns whether the run reaches the operator's upkeep, which follows only the convergence of a
 /// strict run.
 fn reaches_upkeep(scenario: &Scenario) -> bool {
-    scenario.extensions().any(|extension| *extension == Extension::Converge)
-        && scenario
-            .extensions()
-            .any(|extension| matches!(extension, Extension::Fault { kind, .. } if kind == "strict"))
+    let is_strict =
+        |action: &Action| matches!(action, Action::Fault { kind, .. } if kind == "strict");
+    scenario.converges() && scenario.actions().any(is_strict)
 }
 
 /// Returns why the system cannot perform `command`.
 pub(super) fn check_command(
     command: &Command,
-    setup: &Setup,
     family: ProcessFns,
     kind: &Kind,
 ) -> Result<(), String> {
-    let is_operable = kind.promises.operable;
+    let operable = kind.promises.operable;
+    let liberties = kind.liberties;
+    let is_core = family.is_core;
     let needs_operator = |fault: Fault| match fault {
-        Fault::Operate { .. } | Fault::Upkeep { .. } => !kind.liberties.members_only,
+        Fault::Operate { .. } | Fault::Upkeep { .. } => !liberties.members_only,
         Fault::Relevel { .. }
         | Fault::LoseDisk { .. }
         | Fault::LoseMajority { .. }
@@ -146,28 +145,6 @@ pub(super) fn check_command(
         _ => false,
     };
 
-    let lacking = match &command.extension {
-        Some(Extension::Start(start)) if !family.is_core && !start.options.is_empty() => {
-            "options for a single server"
-        }
-        Some(Extension::Start(start)) if !is_operable && start.life.is_some() => "incarnations",
-        Some(Extension::FailWrite { .. }) if !is_operable => "failed writes",
-        Some(Extension::Take { fails: true, .. }) if kind.liberties.runs_tasks => {
-            "failed snapshots"
-        }
-        Some(Extension::Fault { kind, fields })
-            if !is_operable && script_fields::fault(kind, fields).is_ok_and(needs_operator) =>
-        {
-            "this kind of fault"
-        }
-        _ => return check_step(&command.step, setup, family.is_core, kind),
-    };
-    Err(format!("this system does not support {lacking}"))
-}
-
-fn check_step(step: &Step, setup: &Setup, is_core: bool, kind: &Kind) -> Result<(), String> {
-    let operable = kind.promises.operable;
-    let liberties = kind.liberties;
     let core_only = |category: &str, known: &[&str], given: &[String]| {
         let other = given.iter().find(|name| !is_core && !known.contains(&name.as_str()));
         other.map_or(Ok(()), |name| {
@@ -177,21 +154,44 @@ fn check_step(step: &Step, setup: &Setup, is_core: bool, kind: &Kind) -> Result<
     };
     let lacks = |feature: &str| Err(format!("this system does not support {feature}"));
 
-    match step {
-        Step::Start if !is_core && !setup.has_only_voters() => {
+    let Some(action) = command.action() else { return Ok(()) };
+    match action {
+        Action::Start(setup) if !is_core && !setup.has_only_voters() => {
             lacks("initial learners or witnesses; list them in `blank=`")
         }
-        Step::Start if setup.nodes > setup.voters && !operable && !liberties.members_only => {
+        Action::Start(setup)
+            if setup.nodes > setup.voters && !operable && !liberties.members_only =>
+        {
             lacks("membership changes, so it has no `blank=` servers")
         }
-        Step::Start if setup.options.lease && liberties.no_leases => lacks("leases"),
-        Step::Start if !is_core && setup.options.election_min_ns < ELECTION_MIN_NS => {
+        Action::Start(setup) if setup.options.lease && liberties.no_leases => lacks("leases"),
+        Action::Start(setup) if !is_core && setup.options.election_min_ns < ELECTION_MIN_NS => {
             lacks("an election timeout below 1us")
         }
-        Step::Start => core_only("option", &PORTABLE_OPTIONS, &setup.named_options),
-        Step::Show { fields, .. } => core_only("field", &FIELDS, fields),
-        Step::Read { level: Some(ReadLevel::Lease), .. } if liberties.no_leases => lacks("leases"),
-        Step::Operate(_, request) => {
+        Action::Start(setup) => core_only("option", &PORTABLE_OPTIONS, &setup.named_options),
+        Action::Boot { changes, .. } if !is_core && !changes.options.is_empty() => {
+            lacks("options for a single server")
+        }
+        Action::Restart { options, .. } if !is_core && !options.is_empty() => {
+            lacks("options for a single server")
+        }
+        Action::Boot { changes, .. } if !operable && changes.life.is_some() => {
+            lacks("incarnations")
+        }
+        Action::FailWrite { .. } if !operable => lacks("failed writes"),
+        Action::Take { fails: true, .. } if liberties.runs_tasks => lacks("failed snapshots"),
+        Action::Fault { kind, fields }
+            if !operable && script_fields::fault(kind, fields).is_ok_and(needs_operator) =>
+        {
+            lacks("this kind of fault")
+        }
+        Action::Show { fields, .. } => core_only("field", &FIELDS, fields),
+        Action::Read { reads: Reads { level: Some(ReadLevel::Lease), .. }, .. }
+            if liberties.no_leases =>
+        {
+            lacks("leases")
+        }
+        Action::Operate { request, .. } => {
             let requested = operation(request, &NodeView::default(), kind)?;
             let changes_voters = matches!(
                 requested,

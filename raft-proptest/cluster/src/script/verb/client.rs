@@ -1,15 +1,17 @@
 //! Script commands for client requests: `propose` and `read`.
-//!
-//! The commands call the same `Node` methods that an application calls.
 
-use bytes::Bytes;
-use raft_core::{Input, Instant, Issued, LogIndex, Priority, Proposal, ReadLevel, ReadRequest};
+use raft_core::{Priority, ReadLevel};
 
-use super::Verb;
+use super::{Reader, Verb};
 use crate::script::{
-    parse::{Args, duration, number},
-    world::World,
+    parse::{index, number},
+    step::{Action, Proposals, Reads, Step},
 };
+
+/// The largest size of a command that the simulator can propose.
+const SIZE_MAX: u64 = u16::MAX as u64;
+/// The largest number of reads in one command of the simulator.
+const READS_MAX: u64 = 1_000;
 
 pub(super) const VERBS: &[Verb] = &[
     Verb {
@@ -19,7 +21,7 @@ pub(super) const VERBS: &[Verb] = &[
         about: "Proposes one command for each word, and one of the given size, before the node \
                 is polled. A priority, deadline or label selects `ProposeWith`. In the \
                 simulator, `upto` leaves out the commands that would follow this index.",
-        run: propose,
+        read: propose,
     },
     Verb {
         name: "read",
@@ -27,84 +29,57 @@ pub(super) const VERBS: &[Verb] = &[
                 [deadline=DURATION]",
         about: "Requests one or more reads before the node is polled. A level, index or deadline \
                 selects `ReadWith`.",
-        run: read,
+        read: read,
     },
 ];
 
-fn propose(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let id = args.node()?;
-    let mut payloads: Vec<Bytes> = Vec::new();
-    while let Some(word) = args.next() {
-        payloads.push(Bytes::copy_from_slice(word.as_bytes()));
-    }
-    if let Some(size) = args.value("size") {
-        let size = usize::try_from(number(size)?).map_err(|error| error.to_string())?;
-        payloads.push(Bytes::from(vec![b'x'; size]));
-    }
-    if payloads.is_empty() {
-        return Err("missing argument: expected a command to propose, or size=".to_owned());
+fn propose(reader: &mut Reader<'_>) -> Result<Step, String> {
+    let node = reader.server()?;
+    let contents = std::iter::from_fn(|| reader.args.next()).map(str::to_owned).collect();
+    let mut proposals = Proposals { contents, upto: reader.upto()?, ..Proposals::default() };
+
+    // `upto` limits only plain commands, so other arguments stay unread and are an error.
+    if proposals.upto.is_none() {
+        reader.needs_test_runner_for(&["label"]);
+        proposals.size = reader.args.optional("size", number)?;
+        proposals.priority = reader.args.optional("priority", priority)?;
+        proposals.deadline = reader.optional("deadline", Reader::span)?;
+        proposals.label = reader.args.optional("label", number)?;
     }
 
-    if let Some(template) = proposal(world, id, args)? {
-        for payload in payloads {
-            let proposal = Proposal { payload, ..template.clone() };
-            world.step_only(id, Input::ProposeWith(Box::new(proposal)))?;
+    match proposals.size {
+        None if proposals.contents.is_empty() => {
+            return Err("missing argument: expected a command to propose, or size=".to_owned());
         }
-        return world.drain(id);
-    }
-
-    for payload in payloads {
-        if let Some(ticket) = world.call(id, "proposal", |node, now| node.propose(now, payload))? {
-            world.issue(id, Issued::Proposal(ticket), None)?;
+        Some(size) if size > SIZE_MAX => {
+            reader.needs_test_runner(&format!("a command of more than {SIZE_MAX} bytes"));
         }
+        _ => {}
     }
-    world.drain(id)
+    Ok(Action::Propose { node, proposals }.into())
 }
 
-/// Parses the optional `deadline=DURATION` argument into an instant on the clock of node `id`.
-fn read_deadline(world: &World, id: u64, args: &mut Args<'_>) -> Result<Option<Instant>, String> {
-    let now = world.cluster.clock(id)?;
-    args.get("deadline", None, |text| duration(text).map(|nanos| Some(now.plus(nanos))))
+fn priority(text: &str) -> Result<Priority, String> {
+    match text {
+        "low" => Ok(Priority::Low),
+        "high" => Ok(Priority::High),
+        other => Err(format!("expected low or high, found {other:?}")),
+    }
 }
 
-/// Parses the priority, label and deadline of a proposal. Returns `None` if none of them is given.
-fn proposal(world: &World, id: u64, args: &mut Args<'_>) -> Result<Option<Proposal>, String> {
-    let priority = args.value("priority");
-    let label = args.value("label");
-    let deadline = read_deadline(world, id, args)?;
-    if priority.is_none() && label.is_none() && deadline.is_none() {
-        return Ok(None);
-    }
-
-    let priority = match priority {
-        Some("low") => Priority::Low,
-        Some("high") | None => Priority::High,
-        Some(other) => return Err(format!("expected priority low or high, found {other:?}")),
+fn read(reader: &mut Reader<'_>) -> Result<Step, String> {
+    let node = reader.server()?;
+    let count = reader.optional("count", |reader, text| reader.at_most(text, READS_MAX))?;
+    let reads = Reads {
+        count: count.unwrap_or(1),
+        level: reader.args.optional("level", read_level)?,
+        min_index: reader.args.optional("min-index", index)?,
+        deadline: reader.optional("deadline", Reader::span)?,
     };
-    let label = label.map_or(Ok(0), number)?;
-    Ok(Some(Proposal { payload: Bytes::new(), priority, deadline, label }))
+    Ok(Action::Read { node, reads }.into())
 }
 
-/// Parses the consistency mode, minimum index and deadline of a read. Returns `None` if none of
-/// them is given.
-fn read_request(
-    world: &World,
-    id: u64,
-    args: &mut Args<'_>,
-) -> Result<Option<ReadRequest>, String> {
-    let level = args.value("level");
-    let index = args.value("min-index");
-    let deadline = read_deadline(world, id, args)?;
-    if level.is_none() && index.is_none() && deadline.is_none() {
-        return Ok(None);
-    }
-
-    let level = level.map_or(Ok(ReadLevel::Linearizable), read_level)?;
-    let min_index = LogIndex(index.map_or(Ok(0), number)?);
-    Ok(Some(ReadRequest { level, min_index, deadline }))
-}
-
-pub(in crate::script) fn read_level(text: &str) -> Result<ReadLevel, String> {
+fn read_level(text: &str) -> Result<ReadLevel, String> {
     match text {
         "linearizable" => Ok(ReadLevel::Linearizable),
         "lease" => Ok(ReadLevel::Lease),
@@ -114,21 +89,4 @@ pub(in crate::script) fn read_level(text: &str) -> Result<ReadLevel, String> {
             "expected level linearizable, lease, through-log or local, found {other:?}"
         )),
     }
-}
-
-fn read(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let id = args.node()?;
-    let count = args.get("count", 1, number)?;
-    let request = read_request(world, id, args)?;
-
-    for _ in 0..count {
-        let ticket = world.call(id, "read", |node, now| match request {
-            Some(request) => node.read_with(now, request),
-            None => node.read(now),
-        })?;
-        if let Some(ticket) = ticket {
-            world.issue(id, Issued::Read(ticket), request)?;
-        }
-    }
-    world.drain(id)
 }

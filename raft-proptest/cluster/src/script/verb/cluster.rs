@@ -1,25 +1,14 @@
 //! Script commands that create a cluster, stop and start servers, and edit the contents of their
 //! disks.
-//!
-//! Option names are taken from the serialised form of `Options`, so scripts can set a new option
-//! without any change to this module.
 
-use raft_core::{
-    Boot, ClusterId, Configuration, HardState, Incarnation, Input, LogIndex, LogPosition, Options,
-    Output, SnapshotMeta, Term, TermRun,
-};
-use raft_json::Value;
-use serde::{Serialize, de::DeserializeOwned};
+use raft_core::{ClusterId, EntryKind, LogIndex, Options, Term, TermRun};
 
-use super::{Verb, inspect::selected_nodes};
+use super::{Reader, Verb};
 use crate::script::{
-    parse::{
-        Args, duration, list, node, node_id, number, option, position, strip_parentheses, switch,
-    },
-    words::{self, entries_after, read_configuration},
-    world::{Line, World, fresh_disk},
+    parse::{Args, duration, index, list, node, number, position, strip_parentheses},
+    step::{Action, BootChanges, EntryList, Fields, OptionChanges, Setup, Speeds, Step},
+    words::{read_configuration, set_field},
 };
-use crate::{Image, Server};
 
 pub(super) const VERBS: &[Verb] = &[
     Verb {
@@ -29,14 +18,14 @@ pub(super) const VERBS: &[Verb] = &[
         about: "Boots the members of the configuration on empty disks. The `blank` servers know \
                 no group yet. Pre-Vote and check-quorum are off and commits are announced \
                 immediately, unless options such as `pre-vote=on` change that.",
-        run: cluster,
+        read: cluster,
     },
     Verb {
         name: "drive",
         usage: "n1|all [disk=…] [apply=…] [fetch=…] [snapshot=…]",
         about: "Sets whether the driver completes this kind of work by itself (`auto`) or only \
                 on a command (`slow`).",
-        run: drive,
+        read: drive,
     },
     Verb {
         name: "boot",
@@ -48,65 +37,25 @@ pub(super) const VERBS: &[Verb] = &[
                 empty disk that knows no group. With a snapshot, the log starts after it. An \
                 entry that a leader has appended keeps its content. \
                 `first`, `last` and `runs` make the driver describe the log incorrectly.",
-        run: boot,
+        read: boot,
     },
     Verb {
         name: "power-loss",
         usage: "n1 [keep=0|N|all]",
         about: "Stops n1. The first N writes after the acknowledged prefix survive.",
-        run: power_loss,
+        read: power_loss,
     },
     Verb {
         name: "restart",
         usage: "n1 [OPTION=VALUE]…",
         about: "Boots n1 from its disk. The options apply to n1 only.",
-        run: restart,
+        read: restart,
     },
 ];
 
-/// Sets the field of `record` (options or settings) named by `key`. For example,
-/// `election-min=100ms` sets `election_min_ns`.
-pub(in crate::script) fn set_field<T: Serialize + DeserializeOwned>(
-    record: &mut T,
-    key: &str,
-    text: &str,
-) -> Result<(), String> {
-    let mut json = raft_json::to_value(&*record).map_err(|error| error.to_string())?;
-    let fields = json.as_object_mut().ok_or("the options do not serialise as an object")?;
-    let name = key.replace('-', "_");
-    let duration_name = format!("{name}_ns");
-
-    // The value decides which field is meant: `check-quorum=on` sets `check_quorum`, and
-    // `check-quorum=300ms` sets `check_quorum_ns`.
-    let has_duration_field = fields.contains_key(&duration_name);
-    let value = if has_duration_field && (!fields.contains_key(&name) || duration(text).is_ok()) {
-        Some((duration_name, Value::from(duration(text)?)))
-    } else {
-        match fields.get(&name) {
-            Some(Value::Bool(_)) => Some((name, Value::from(switch(text)?))),
-            Some(Value::Number(_)) => Some((name, Value::from(number(text)?))),
-            Some(Value::String(_)) => Some((name, Value::from(text))),
-            _ => None,
-        }
-    };
-    let Some((name, value)) = value else {
-        let known = fields.keys().map(|key| key.trim_end_matches("_ns").replace('_', "-"));
-        let known = known.collect::<Vec<_>>().join(", ");
-        return Err(format!("unknown option {key}; expected one of {known}"));
-    };
-
-    fields.insert(name, value);
-    *record = raft_json::from_value(json).map_err(|error| error.to_string())?;
-    Ok(())
-}
-
-fn set_options(options: &mut Options, args: &mut Args<'_>) -> Result<(), String> {
-    args.rest().into_iter().try_for_each(|(key, text)| set_field(options, key, text))
-}
-
 /// Returns the default options for scripts: basic Raft without Pre-Vote or check-quorum, with
 /// immediate commit notices and with diagnostic notes enabled.
-pub(in crate::script) fn default_options() -> Options {
+fn default_options() -> Options {
     let mut options = Options::default();
     options.pre_vote = false;
     options.check_quorum = false;
@@ -115,149 +64,120 @@ pub(in crate::script) fn default_options() -> Options {
     options
 }
 
-pub(in crate::script) fn auto(text: &str) -> Result<bool, String> {
+fn is_slow(text: &str) -> Result<bool, String> {
     match text {
-        "auto" => Ok(true),
-        "slow" => Ok(false),
+        "auto" => Ok(false),
+        "slow" => Ok(true),
         other => Err(format!("expected auto or slow, found {other:?}")),
     }
 }
 
-/// Reads `disk=`, `apply=`, `fetch=` and `snapshot=`, and returns a function that applies them to a
-/// server.
-fn read_speeds(args: &mut Args<'_>) -> Result<impl Fn(&mut Server) + use<>, String> {
-    let mut is_slow = |key| args.optional(key, |text| auto(text).map(|is_auto| !is_auto));
-    let disk = is_slow("disk")?;
-    let apply = is_slow("apply")?;
-    let fetch = is_slow("fetch")?;
-    let snapshot = is_slow("snapshot")?;
-
-    Ok(move |server: &mut Server| {
-        server.slow_disk = disk.unwrap_or(server.slow_disk);
-        server.slow_apply = apply.unwrap_or(server.slow_apply);
-        server.slow_reads = fetch.unwrap_or(server.slow_reads);
-        server.slow_takes = snapshot.unwrap_or(server.slow_takes);
+fn speeds(args: &mut Args<'_>) -> Result<Speeds, String> {
+    Ok(Speeds {
+        slow_disk: args.optional("disk", is_slow)?,
+        slow_apply: args.optional("apply", is_slow)?,
+        slow_fetch: args.optional("fetch", is_slow)?,
+        slow_snapshot: args.optional("snapshot", is_slow)?,
     })
 }
 
-fn cluster(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    if !world.cluster.servers.is_empty() {
-        return Err(
-            "the script has already created its cluster; use `cluster` only once".to_owned()
-        );
+fn cluster(reader: &mut Reader<'_>) -> Result<Step, String> {
+    if !reader.all.is_empty() {
+        return Err("use `cluster` only once".to_owned());
     }
 
-    let initial = read_configuration(args.value("nodes").ok_or("nodes= is missing")?)?;
+    let args = &mut reader.args;
+    let configuration = read_configuration(args.required("nodes")?)?;
     let blank = args.get("blank", Vec::new(), list(node))?;
-    let set_speeds = read_speeds(args)?;
-    let mut options = default_options();
-    set_options(&mut options, args)?;
-
-    for id in initial.members() {
-        world.add(id.0, initial.clone(), options.clone())?;
-    }
-    for id in blank {
-        world.add(id, Configuration::default(), options.clone())?;
-    }
-
-    for server in &mut world.cluster.servers {
-        set_speeds(server);
-    }
-    for id in world.cluster.ids() {
-        world.boot(id, |_| ())?;
-    }
-    Ok(())
-}
-
-fn drive(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let ids = selected_nodes(world, args)?;
-    let set_speeds = read_speeds(args)?;
-
-    for id in ids {
-        set_speeds(world.cluster.server_mut(id)?);
-        resume_applying(world, id)?;
-    }
-    Ok(())
-}
-
-/// Completes the work that has waited for the state machine of `id`, unless that state machine is still
-/// slow or has failed.
-fn resume_applying(world: &mut World, id: u64) -> Result<(), String> {
-    let server = world.cluster.server(id)?;
-    let last = match server.lane.back() {
-        Some(Output::Apply(apply)) => apply.last(),
-        Some(Output::InstallSnapshot(meta)) => meta.index(),
-        _ => return Ok(()),
+    let mut setup = Setup {
+        voters: configuration.voters().len() as u64,
+        nodes: (configuration.members().len() + blank.len()) as u64,
+        configuration,
+        blank,
+        speeds: speeds(args)?,
+        options: default_options(),
+        named_options: Vec::new(),
+        seed: None,
+        plan: Fields::new(),
     };
 
-    if server.slow_apply || server.node.apply_halted().is_some() || last <= server.node.applied() {
-        return Ok(());
+    for (key, text) in args.rest() {
+        if key == "seed" {
+            setup.seed = Some(number(text)?);
+        } else if key.contains('.') || key == "drift_ppb" {
+            setup.plan.push((key.to_owned(), text.to_owned()));
+        } else {
+            set_field(&mut setup.options, key, text)?;
+            setup.named_options.push(key.replace('_', "-"));
+        }
     }
-    world.step(id, Input::Applied(last))
+
+    reader.needs.simulator = setup.seed.is_some() || !setup.plan.is_empty();
+    if let Some(members) = unusual_members(&setup) {
+        reader.needs_test_runner(members);
+    }
+    if let Err(why) = setup.options.validate() {
+        reader.beyond_limits(why.to_string());
+    }
+    Ok(Action::Start(Box::new(setup)).into())
 }
 
-fn boot(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let id = args.node()?;
-    world.cluster.forget_disk(id);
-    let wiped = args.take_word("wiped");
-    if wiped {
-        world.memo(id).last_ack = None;
+/// Describes the initial members, if the simulator cannot start with them.
+fn unusual_members(setup: &Setup) -> Option<&'static str> {
+    let initial = &setup.configuration;
+    if initial.is_joint() {
+        return Some("an initial configuration that is joint");
     }
 
-    let server = world.cluster.server_mut(id)?;
-    server.crash(0)?;
-    if wiped {
-        server.disk = fresh_disk(id, true);
-        server.blank = true;
-    }
+    let mut others = setup.blank.clone();
+    others.extend(initial.learners().iter().map(|id| id.0));
+    others.sort_unstable();
 
-    override_hard_state(&mut server.disk.hard, args)?;
-    if let Some(at) = args.value("snapshot") {
-        let members = read_configuration(args.value("config").ok_or("config= is missing")?)?;
-        let settings = server.options.settings();
-        let machine = server.options.machine_id;
-        let meta = SnapshotMeta::empty(position(at)?, members, settings, machine);
-        server.disk.snapshot = Some(Image::without_data(meta));
-        server.disk.log.clear();
-    }
-    if let Some(log) = args.value("log") {
-        let entries = entries_after(server.disk.base().index, strip_parentheses(log))?;
-        server.disk.log.clear();
-        for at in entries.iter() {
-            let entry = world.appended.get(&at.position).unwrap_or(at.entry);
-            server.disk.log.push((at.position, entry.clone()));
-        }
-
-        // The script has replaced the log, so the log positions recorded in the hard state no
-        // longer apply.
-        server.disk.hard.committed = LogPosition::ZERO;
-        server.disk.hard.marker = LogPosition::ZERO;
-    }
-
-    let applied = args.optional("applied", number)?.map(LogIndex);
-    let first = args.optional("first", number)?.map(LogIndex);
-    let last = args.optional("last", number)?.map(LogIndex);
-    let runs = args.optional("runs", list(term_run))?;
-    set_options(&mut server.options, args)?;
-
-    start(world, id, |boot| {
-        boot.applied = applied.unwrap_or(boot.applied);
-        boot.first = first.unwrap_or(boot.first);
-        boot.last = last.unwrap_or(boot.last);
-        if let Some(runs) = runs {
-            boot.terms = runs;
-        }
-    })
+    let ids = initial.voters().iter().map(|id| id.0).chain(others);
+    let has_gap = initial.voters().is_empty() || ids.zip(1..).any(|(id, place)| id != place);
+    has_gap.then_some("servers that are not numbered from 1 without gaps, voters first")
 }
 
-fn override_hard_state(hard: &mut HardState, args: &mut Args<'_>) -> Result<(), String> {
-    hard.term = Term(args.get("term", hard.term.0, number)?);
-    hard.vote = args.get("vote", hard.vote, option(node_id))?;
-    hard.promise_ns = args.get("promise", hard.promise_ns, duration)?;
-    hard.incarnation = Incarnation(args.get("life", hard.incarnation.0, number)?);
-    hard.mark = args.get("mark", hard.mark, position)?;
-    hard.cluster = ClusterId(args.get("cluster", hard.cluster.0, number)?);
-    Ok(())
+fn drive(reader: &mut Reader<'_>) -> Result<Step, String> {
+    Ok(Action::Drive { nodes: reader.servers()?, speeds: speeds(&mut reader.args)? }.into())
+}
+
+fn boot(reader: &mut Reader<'_>) -> Result<Step, String> {
+    let node = reader.server()?;
+    let made_up = ["applied", "cluster", "mark", "snapshot", "first", "last", "runs"];
+    reader.needs_test_runner_for(&made_up);
+
+    let snapshot = match reader.args.optional("snapshot", position)? {
+        Some(at) => Some((at, read_configuration(reader.args.required("config")?)?)),
+        None => None,
+    };
+    let changes = BootChanges {
+        is_wiped: reader.args.take_word("wiped"),
+        term: reader.optional("term", Reader::term)?,
+        vote: reader.optional("vote", Reader::server_or_none)?,
+        promise: reader.args.optional("promise", duration)?,
+        life: reader.args.optional("life", number)?,
+        log: reader.optional("log", log)?,
+        cluster: reader.args.optional("cluster", number)?.map(ClusterId),
+        mark: reader.args.optional("mark", position)?,
+        snapshot,
+        applied: reader.args.optional("applied", index)?,
+        first: reader.args.optional("first", index)?,
+        last: reader.args.optional("last", index)?,
+        runs: reader.args.optional("runs", list(term_run))?,
+        // The options are all other arguments, so they must be read last.
+        options: option_changes(reader)?,
+    };
+    Ok(Action::Boot { node, changes: Box::new(changes) }.into())
+}
+
+fn log(reader: &mut Reader<'_>, text: &str) -> Result<EntryList, String> {
+    let log = EntryList::read(strip_parentheses(text))?;
+    let portable = [EntryKind::COMMAND, EntryKind::NOOP];
+    if log.after(LogIndex::ZERO)?.iter().any(|at| !portable.contains(&at.entry.kind)) {
+        reader.needs_test_runner("an entry in `log=` that is neither a command nor `noop`");
+    }
+    Ok(log)
 }
 
 fn term_run(text: &str) -> Result<TermRun, String> {
@@ -266,41 +186,18 @@ fn term_run(text: &str) -> Result<TermRun, String> {
     Ok(TermRun { first: LogIndex(number(first)?), term: Term(number(term)?) })
 }
 
-fn start(world: &mut World, id: u64, change: impl FnOnce(&mut Boot)) -> Result<(), String> {
-    if world.boot(id, change)? {
-        let disk = &world.cluster.server(id)?.disk;
-        let text = format!("n{id} recover{} last={}", words::hard_state(&disk.hard), disk.last());
-        world.print(Line { kind: "recover", text });
-        world.drain(id)?;
-    }
-    Ok(())
+fn option_changes(reader: &mut Reader<'_>) -> Result<OptionChanges, String> {
+    let changes = OptionChanges(reader.fields());
+    changes.apply(&mut default_options())?;
+    Ok(changes)
 }
 
-/// Reads `keep=`, the number of pending writes that survive a power loss.
-pub(in crate::script) fn kept_writes(args: &mut Args<'_>) -> Result<u64, String> {
-    args.get("keep", 0, |text| if text == "all" { Ok(u64::MAX) } else { number(text) })
+fn power_loss(reader: &mut Reader<'_>) -> Result<Step, String> {
+    let count = |text: &str| if text == "all" { Ok(u64::MAX) } else { number(text) };
+    Ok(Action::PowerLoss { node: reader.server()?, keep: reader.args.get("keep", 0, count)? }
+        .into())
 }
 
-fn power_loss(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let id = args.node()?;
-    let kept = usize::try_from(kept_writes(args)?).unwrap_or(usize::MAX);
-    world.node(id)?;
-
-    let lost = world.cluster.server_mut(id)?.crash(kept)?;
-    if lost > 0 {
-        let writes = if lost == 1 { "write" } else { "writes" };
-        world.print(Line { kind: "recover", text: format!("n{id} loses {lost} {writes}") });
-    }
-    Ok(())
-}
-
-fn restart(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let id = args.node()?;
-    let server = world.cluster.server_mut(id)?;
-    if server.up {
-        return Err(format!("n{id} is running; stop it with `power-loss n{id}` first"));
-    }
-
-    set_options(&mut server.options, args)?;
-    start(world, id, |_| ())
+fn restart(reader: &mut Reader<'_>) -> Result<Step, String> {
+    Ok(Action::Restart { node: reader.server()?, options: option_changes(reader)? }.into())
 }

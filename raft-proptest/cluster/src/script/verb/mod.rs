@@ -1,21 +1,24 @@
 //! The commands of the script language.
 //!
-//! Each command has a name, a usage string, a description and a handler. The tables in the
-//! submodules define the whole language, and a test compares them with the language reference in
-//! the manual.
+//! Each command has a name, a usage string, a description and a function that reads its arguments
+//! into a step. The tables in the submodules define the whole language, and a test compares them
+//! with the language reference in the manual.
 
-pub(super) mod client;
-pub(super) mod cluster;
-pub(super) mod inspect;
+mod client;
+mod cluster;
+mod inspect;
 mod messages;
-pub(super) mod operator;
+mod operator;
+mod reader;
 mod shortcuts;
 mod simulator;
 mod snapshots;
-pub(super) mod storage;
+mod storage;
 mod time;
 
-use super::{forge, parse::Args, print, world::World};
+pub(super) use self::reader::Needs;
+use self::reader::Reader;
+use super::{forge, parse::Args, print, step::Step};
 
 /// The definition of one script command.
 pub(super) struct Verb {
@@ -23,7 +26,7 @@ pub(super) struct Verb {
     /// The synopsis of the command's arguments.
     usage: &'static str,
     about: &'static str,
-    run: fn(&mut World, &mut Args<'_>) -> Result<(), String>,
+    read: fn(&mut Reader<'_>) -> Result<Step, String>,
 }
 
 /// A group of commands: its title in the reference and its definitions.
@@ -48,13 +51,17 @@ pub(super) fn after_try(command: &str) -> Option<&str> {
     command.strip_prefix("try").filter(|rest| rest.starts_with(char::is_whitespace))
 }
 
-/// Parses and runs one command. Fails if the command is unknown, fails itself, or leaves an
-/// argument unused.
-pub(super) fn run(world: &mut World, command: &str) -> Result<(), String> {
-    let (name, mut args) = Args::of(command);
+/// Reads one command for a cluster of these `servers`. Fails if the command is unknown, or an
+/// argument is invalid or unused.
+pub(super) fn read(command: &str, servers: &[u64]) -> Result<(Step, Needs), String> {
+    let (name, args) = Args::of(command);
     let verb = find(name)?;
-    (verb.run)(world, &mut args)?;
-    args.finish().map_err(|why| verb.with_usage(&why))
+    let simulator = simulator::VERBS.iter().any(|verb| verb.name == name);
+    let mut reader = Reader { args, all: servers, needs: Needs { simulator, ..Needs::default() } };
+
+    let step = (verb.read)(&mut reader)?;
+    reader.args.finish().map_err(|why| verb.with_usage(&why))?;
+    Ok((step, reader.needs))
 }
 
 /// Returns the command called `name`, or an error that lists all commands.
@@ -68,7 +75,7 @@ pub(super) fn find(name: &str) -> Result<&'static Verb, String> {
 
 impl Verb {
     /// Appends the command's synopsis to the error message `why`.
-    pub(super) fn with_usage(&self, why: &str) -> String {
+    fn with_usage(&self, why: &str) -> String {
         format!("{why}; usage: {} {}", self.name, self.usage).trim_end().to_owned()
     }
 }

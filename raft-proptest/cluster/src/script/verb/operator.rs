@@ -5,17 +5,16 @@
 //! request is allowed.
 
 use raft_core::{
-    Bootstrap, Change, ConfigAction, ConfigChange, ConfigExpect, Configuration, Incarnation, Input,
-    Instant, Issued, LogIndex, LogPosition, Node, NodeId, OperationTicket, RecoveryEpoch,
-    RecoveryPlan, Settings, Term, TransferRequest,
+    Bootstrap, Capacity, ConfigAction, ConfigChange, ConfigExpect, DisableReason, Incarnation,
+    Input, LogIndex, LogPosition, NodeId, Options, RecoveryEpoch, RecoveryPlan, Term,
+    TransferRequest,
 };
 
-use super::{Verb, cluster::set_field};
+use super::{Reader, Verb};
 use crate::script::{
-    parse::{Args, list, node_id, number, option, position, switch},
-    step,
-    words::read_configuration,
-    world::World,
+    parse::{Args, index, list, node_id, number, position, switch},
+    step::{Action, Fields, Step, TestAction},
+    words::{read_configuration, set_fields},
 };
 
 pub(super) const VERBS: &[Verb] = &[
@@ -27,139 +26,135 @@ pub(super) const VERBS: &[Verb] = &[
                 set-settings [NAME=VALUE]… — each with [force] [expect-index=I] \
                 [expect-voters=1,2,3]",
         about: "Asks n1 to change the configuration or the settings.",
-        run: change,
+        read: change,
     },
     Verb {
         name: "transfer",
         usage: "n1 [to=n2] [replace]",
         about: "Asks n1 to transfer leadership. Without `to`, n1 picks the target.",
-        run: transfer,
+        read: transfer,
     },
     Verb {
         name: "cancel-transfer",
         usage: "n1",
         about: "Cancels the leadership transfer in progress.",
-        run: cancel_transfer,
+        read: |reader| Ok(operate(reader.server()?, Input::CancelTransfer)),
     },
     Verb {
         name: "campaign",
         usage: "n1 [min-term=T]",
         about: "Asks n1 to start an election now, in at least this term.",
-        run: campaign,
+        read: campaign,
     },
     Verb {
         name: "step-down",
         usage: "n1",
         about: "Asks a leader to step down.",
-        run: |world, args| step_node(world, args, Input::StepDown),
+        read: |reader| Ok(operate(reader.server()?, Input::StepDown)),
     },
     Verb {
         name: "forget-leader",
         usage: "n1",
         about: "Makes n1 forget its leader until it receives a message from a leader again.",
-        run: forget_leader,
+        read: |reader| Ok(operate(reader.server()?, Input::ForgetLeader)),
     },
     Verb {
         name: "eligibility",
         usage: "n1 priority=0..10 [lead=on|off]",
         about: "Sets the election priority of n1 and whether it may lead.",
-        run: eligibility,
+        read: eligibility,
     },
     Verb {
         name: "bootstrap",
         usage: "n4 config=CONFIG [at=1/1] [digest=D]",
         about: "Bootstraps a group on an empty disk.",
-        run: bootstrap,
+        read: bootstrap,
     },
     Verb {
         name: "capacity",
         usage: "n1 all|config-only|none",
         about: "Reports which writes the store of n1 still has room for.",
-        run: capacity,
+        read: capacity,
     },
     Verb {
         name: "unreachable",
         usage: "n1 n2",
         about: "Reports to n1 that the transport cannot reach n2.",
-        run: unreachable,
+        read: unreachable,
     },
     Verb {
         name: "disable",
         usage: "n1 [number=N]",
         about: "Disables n1. The setting survives restarts.",
-        run: disable,
+        read: disable,
     },
-    Verb { name: "enable", usage: "n1", about: "Undoes `disable`.", run: enable },
+    Verb {
+        name: "enable",
+        usage: "n1",
+        about: "Undoes `disable`.",
+        read: |reader| Ok(operate(reader.server()?, Input::Enable)),
+    },
     Verb {
         name: "skip",
         usage: "n1 INDEX [digest=D]",
         about: "Asks n1 to make the whole group skip this entry. The default digest is that of \
                 the entry on n1's disk.",
-        run: skip,
+        read: skip,
     },
     Verb {
         name: "unsafe-recover",
         usage: "n1 survivors=1,2 keep=n1 last=T/I term=T epoch=E [plan=P] [data-may-be-lost]",
         about: "Continues the group with the survivors, accepting that data may be lost.",
-        run: unsafe_recover,
+        read: unsafe_recover,
     },
     Verb {
         name: "accept-recovery",
         usage: "n2 survivors=1,2 keep=n1 last=T/I term=T epoch=E [plan=P] [data-may-be-lost]",
         about: "Makes a survivor join a recovery that was started on another node.",
-        run: accept_recovery,
+        read: accept_recovery,
     },
     Verb {
         name: "shutdown",
         usage: "n1",
         about: "Announces that the process will exit, which ends all pending requests.",
-        run: |world, args| step_node(world, args, Input::Shutdown),
+        read: |reader| Ok(operate(reader.server()?, Input::Shutdown)),
     },
 ];
 
-/// Runs a command whose only argument is a node, by delivering `input` to that node.
-fn step_node(world: &mut World, args: &mut Args<'_>, input: Input) -> Result<(), String> {
-    let id = args.node()?;
-    world.step(id, input)
+/// Returns the step that passes `request` to `node`.
+pub(super) const fn operate(node: u64, request: Input) -> Step {
+    Step::Act(Action::Operate { node, request, settings: Fields::new() })
 }
 
-fn cancel_transfer(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let id = args.node()?;
-    world.call(id, "cancel-transfer", Node::cancel_transfer)?;
-    world.drain(id)
-}
+fn change(reader: &mut Reader<'_>) -> Result<Step, String> {
+    let node = reader.server()?;
+    let mut change = read_change(&mut reader.args)?;
 
-fn forget_leader(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let id = args.node()?;
-    world.call(id, "forget-leader", Node::forget_leader)?;
-    world.drain(id)
-}
-
-/// Starts an operation on node `id` with `call`, tracks it as pending, and processes the node's
-/// outputs.
-fn operate<E: std::fmt::Display>(
-    world: &mut World,
-    id: u64,
-    name: &str,
-    call: impl FnOnce(&mut Node, Instant) -> Result<OperationTicket, E>,
-) -> Result<(), String> {
-    if let Some(ticket) = world.call(id, name, call)? {
-        world.issue(id, Issued::Operation(ticket), None)?;
+    let mut settings = Fields::new();
+    match &mut change.action {
+        ConfigAction::SetSettings(values) => {
+            settings = reader.fields();
+            set_fields(values, &settings)?;
+            let is_lease = matches!(&settings[..], [(name, _)] if name == "lease");
+            if !is_lease || change.expect.is_some() {
+                reader.needs_test_runner("`set-settings` with anything but `lease=`");
+            }
+        }
+        ConfigAction::AddLearner { incarnation, .. } if incarnation.0 != 0 => {
+            reader.needs_test_runner("`life=` for a learner");
+        }
+        _ => {}
     }
-    world.drain(id)
+    Ok(Action::Operate { node, request: Input::ChangeConfig(Box::new(change)), settings }.into())
 }
 
-/// Reads the arguments of `change` that follow the node. `settings` returns the values that
-/// `set-settings` starts from.
-pub(in crate::script) fn read_change(
-    args: &mut Args<'_>,
-    settings: impl FnOnce() -> Result<Settings, String>,
-) -> Result<ConfigChange, String> {
+/// Reads the arguments of `change` that follow the node, except the values of `set-settings`.
+fn read_change(args: &mut Args<'_>) -> Result<ConfigChange, String> {
     let kind = args.word("a change such as add-voter")?;
     let incarnation = Incarnation(args.get("life", 0, number)?);
     let force = args.take_word("force");
     let witness = args.take_word("witness");
-    let index = args.optional("expect-index", number)?.map(LogIndex);
+    let index = args.optional("expect-index", index)?;
     let voters = args.optional("expect-voters", list(node_id))?;
 
     let mut next_node = || args.node().map(NodeId);
@@ -179,7 +174,7 @@ pub(in crate::script) fn read_change(
         }
         "leave-joint" => ConfigAction::LeaveJoint,
         "refresh" => ConfigAction::Refresh,
-        "set-settings" => ConfigAction::SetSettings(override_settings(settings()?, args)?),
+        "set-settings" => ConfigAction::SetSettings(Options::default().settings()),
         other => {
             return Err(format!(
                 "unknown change {other:?}; docs/reference/scripts.md lists the changes"
@@ -191,132 +186,92 @@ pub(in crate::script) fn read_change(
     Ok(ConfigChange { expect, action, force })
 }
 
-fn change(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let id = args.node()?;
-    let change = read_change(args, || Ok(world.node(id)?.options().settings()))?;
-    let issued = match world.call(id, "change", |node, now| node.change(now, change))? {
-        Some(Change::Begun(ticket)) => Issued::Operation(ticket),
-        Some(Change::Unchanged(index)) => Issued::Unchanged(index),
-        None => return world.drain(id),
-    };
-    world.issue(id, issued, None)?;
-    world.drain(id)
+fn transfer(reader: &mut Reader<'_>) -> Result<Step, String> {
+    let node = reader.server()?;
+    let to = reader.optional("to", Reader::server_or_none)?.flatten();
+    let replace = reader.args.take_word("replace");
+    Ok(operate(node, Input::TransferLeader(TransferRequest { to, replace })))
 }
 
-/// Returns `settings`, overridden by the remaining `NAME=VALUE` arguments.
-fn override_settings(mut settings: Settings, args: &mut Args<'_>) -> Result<Settings, String> {
-    for (key, text) in args.rest() {
-        set_field(&mut settings, key, text)?;
-    }
-    Ok(settings)
+fn campaign(reader: &mut Reader<'_>) -> Result<Step, String> {
+    let node = reader.server()?;
+    let min_term = reader.optional("min-term", Reader::term)?.unwrap_or(Term::ZERO);
+    Ok(operate(node, Input::Campaign { min_term }))
 }
 
-fn transfer(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let id = args.node()?;
-    let to = args.get("to", None, option(node_id))?;
-    let request = TransferRequest { to, replace: args.take_word("replace") };
-    operate(world, id, "transfer", |node, now| node.transfer(now, request))
+fn eligibility(reader: &mut Reader<'_>) -> Result<Step, String> {
+    let node = reader.server()?;
+    let priority = number(reader.args.required("priority")?)?;
+    let priority =
+        u8::try_from(priority).map_err(|_| format!("expected at most 255, found {priority}"))?;
+    let can_lead = reader.args.get("lead", true, switch)?;
+    Ok(operate(node, Input::SetEligibility { priority, can_lead }))
 }
 
-fn campaign(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let id = args.node()?;
-    let min_term = Term(args.get("min-term", 0, number)?);
-    world.call(id, "campaign", |node, now| node.campaign(now, min_term))?;
-    world.drain(id)
-}
+fn bootstrap(reader: &mut Reader<'_>) -> Result<Step, String> {
+    reader.needs_test_runner("`bootstrap`");
+    let node = reader.server()?;
 
-fn eligibility(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let id = args.node()?;
-    let priority = number(args.value("priority").ok_or("priority= is missing")?)?;
-    let priority = u8::try_from(priority).map_err(|error| error.to_string())?;
-    let can_lead = args.get("lead", true, switch)?;
-    world.step(id, Input::SetEligibility { priority, can_lead })
-}
-
-fn bootstrap(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let id = args.node()?;
-    let mut configuration = read_configuration(args.value("config").ok_or("config= is missing")?)?;
-    if args.get("lives", true, switch)? {
-        configuration = with_incarnations(world, &configuration)?;
-    }
-
-    let first = LogPosition::new(Term(1), LogIndex(1));
-    let position = args.get("at", first, position)?;
-    let digest = args.get("digest", 0, number)?;
-    let bootstrap =
-        Bootstrap { configuration, position, settings: None, stage: None, digest, size_bytes: 0 };
-    operate(world, id, "bootstrap", |node, now| node.bootstrap(now, bootstrap))
-}
-
-/// Returns a copy of `configuration` that lists the current disk incarnation of each voter.
-fn with_incarnations(
-    world: &World,
-    configuration: &Configuration,
-) -> Result<Configuration, String> {
-    let mut parts = configuration.parts().clone();
-    let known = parts.voters.iter().filter_map(|node| {
-        let server = world.cluster.server(node.0).ok()?;
-        Some((*node, server.disk.hard.incarnation))
+    let args = &mut reader.args;
+    let bootstrap = Box::new(Bootstrap {
+        configuration: read_configuration(args.required("config")?)?,
+        position: args.get("at", LogPosition::new(Term(1), LogIndex(1)), position)?,
+        settings: None,
+        stage: None,
+        digest: args.get("digest", 0, number)?,
+        size_bytes: 0,
     });
-    parts.incarnations = known.collect();
-    Configuration::from_parts(parts).map_err(|error| error.to_string())
+    let lists_lives = args.get("lives", true, switch)?;
+    Ok(TestAction::Bootstrap { node, bootstrap, lists_lives }.into())
 }
 
-fn capacity(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let id = args.node()?;
-    world.step(id, Input::Capacity(step::capacity(args)?))
+fn capacity(reader: &mut Reader<'_>) -> Result<Step, String> {
+    let node = reader.server()?;
+    let capacity = match reader.args.word("all, config-only or none")? {
+        "all" => Capacity::All,
+        "config-only" => Capacity::ConfigOnly,
+        "none" => Capacity::None,
+        other => return Err(format!("expected all, config-only or none, found {other:?}")),
+    };
+    Ok(operate(node, Input::Capacity(capacity)))
 }
 
-fn unreachable(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let id = args.node()?;
-    let peer = NodeId(args.node()?);
-    world.step(id, Input::Unreachable(peer))
+fn unreachable(reader: &mut Reader<'_>) -> Result<Step, String> {
+    Ok(operate(reader.server()?, Input::Unreachable(NodeId(reader.server()?))))
 }
 
-fn disable(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let id = args.node()?;
-    let reason = args.get("number", 0, number)?;
-    operate(world, id, "disable", |node, now| node.disable(now, reason))
+fn disable(reader: &mut Reader<'_>) -> Result<Step, String> {
+    reader.needs_test_runner_for(&["number"]);
+    let reason = DisableReason::Operator(reader.args.get("number", 0, number)?);
+    Ok(operate(reader.server()?, Input::Disable(reason)))
 }
 
-fn enable(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let id = args.node()?;
-    operate(world, id, "enable", Node::enable)
-}
-
-fn skip(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let id = args.node()?;
-    let index = LogIndex(number(args.word("an index")?)?);
-    let stored_digest =
-        world.cluster.server(id)?.disk.entry(index).map_or(0, |(_, entry)| entry.digest());
-    let digest = args.get("digest", stored_digest, number)?;
-    operate(world, id, "skip", |node, now| node.skip_entry(now, index, digest))
-}
-
-fn read_epoch(args: &mut Args<'_>) -> Result<RecoveryEpoch, String> {
-    let epoch = number(args.value("epoch").ok_or("epoch= is missing")?)?;
-    Ok(RecoveryEpoch { number: epoch, plan_id: args.get("plan", 0, number)? })
+fn skip(reader: &mut Reader<'_>) -> Result<Step, String> {
+    reader.needs_test_runner("`skip`");
+    let digest = reader.args.optional("digest", number)?;
+    Ok(TestAction::Skip { node: reader.server()?, index: reader.index()?, digest }.into())
 }
 
 fn read_plan(args: &mut Args<'_>) -> Result<Box<RecoveryPlan>, String> {
-    let mut value = |key| args.value(key).ok_or(format!("{key}= is missing"));
-    let survivors = list(node_id)(value("survivors")?)?;
-    let keep = node_id(value("keep")?)?;
-    let last = position(value("last")?)?;
-    let term = Term(number(value("term")?)?);
-    let epoch = read_epoch(args)?;
-    let data_may_be_lost = args.take_word("data-may-be-lost");
-    Ok(Box::new(RecoveryPlan { data_may_be_lost, survivors, keep, last, term, epoch }))
+    Ok(Box::new(RecoveryPlan {
+        survivors: list(node_id)(args.required("survivors")?)?,
+        keep: node_id(args.required("keep")?)?,
+        last: position(args.required("last")?)?,
+        term: Term(number(args.required("term")?)?),
+        epoch: RecoveryEpoch {
+            number: number(args.required("epoch")?)?,
+            plan_id: args.get("plan", 0, number)?,
+        },
+        data_may_be_lost: args.take_word("data-may-be-lost"),
+    }))
 }
 
-fn unsafe_recover(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let id = args.node()?;
-    let plan = read_plan(args)?;
-    operate(world, id, "recovery", |node, now| node.unsafe_recover(now, *plan))
+fn unsafe_recover(reader: &mut Reader<'_>) -> Result<Step, String> {
+    reader.needs_test_runner("`unsafe-recover`");
+    Ok(operate(reader.server()?, Input::UnsafeRecover(read_plan(&mut reader.args)?)))
 }
 
-fn accept_recovery(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let id = args.node()?;
-    let plan = read_plan(args)?;
-    operate(world, id, "recovery", |node, now| node.accept_recovery(now, *plan))
+fn accept_recovery(reader: &mut Reader<'_>) -> Result<Step, String> {
+    reader.needs_test_runner("`accept-recovery`");
+    Ok(operate(reader.server()?, Input::AcceptRecovery(read_plan(&mut reader.args)?)))
 }

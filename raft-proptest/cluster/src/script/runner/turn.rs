@@ -8,11 +8,8 @@ use std::{collections::BTreeSet, fmt::Display};
 
 use raft_core::{Envelope, Input, Instant, Issued, Message, Node, Output, ReadRequest, Role};
 
-use super::{
-    print,
-    world::{Line, World},
-};
-use crate::invariants::check_commit_is_durable;
+use super::world::{Line, World};
+use crate::{invariants::check_commit_is_durable, script::print};
 
 /// The maximum number of polling rounds after one input. A node that exceeds it is assumed to be in
 /// an endless loop.
@@ -69,12 +66,15 @@ impl World {
 
     fn print_issued(&mut self, id: u64, issued: Issued) {
         if let Some(text) = print::issued(issued) {
-            self.print(Line { kind: "accepted", text: format!("n{id} {text}") });
+            self.print_line(Line { kind: "accepted", text: format!("n{id} {text}") });
         }
     }
 
     fn print_rejected(&mut self, id: u64, input_name: &str, why: &dyn Display) {
-        self.print(Line { kind: "rejected", text: format!("n{id} rejected {input_name}: {why}") });
+        self.print_line(Line {
+            kind: "rejected",
+            text: format!("n{id} rejected {input_name}: {why}"),
+        });
     }
 
     /// Polls node `id` until it has no more outputs, printing and executing each output.
@@ -110,7 +110,7 @@ impl World {
             if let Output::RoleChanged { role, term } = output {
                 let previous = self.memo(id).printed_role.replace(*role).unwrap_or(Role::Follower);
                 let text = format!("n{id} {previous} -> {role} term={term}");
-                self.print(Line { kind: "role", text });
+                self.print_line(Line { kind: "role", text });
             }
         }
         self.print_commit(id)?;
@@ -133,7 +133,7 @@ impl World {
 
     fn print_output(&mut self, id: u64, output: &Output) -> Result<(), String> {
         if let Some((kind, text)) = print::output(output)? {
-            self.print(Line { kind, text: format!("n{id} {text}") });
+            self.print_line(Line { kind, text: format!("n{id} {text}") });
         }
         Ok(())
     }
@@ -150,7 +150,7 @@ impl World {
         }
 
         let text = format!("n{id} send {} {message}", receivers.join(","));
-        self.print(Line { kind: "send", text });
+        self.print_line(Line { kind: "send", text });
         Ok(())
     }
 
@@ -166,7 +166,7 @@ impl World {
         if node.role() == Role::Leader {
             self.cluster.safety.filter(check_commit_is_durable(node, &self.cluster.servers))?;
         }
-        self.print(Line { kind: "commit", text: format!("n{id} commit={commit}") });
+        self.print_line(Line { kind: "commit", text: format!("n{id} commit={commit}") });
         Ok(())
     }
 
@@ -205,7 +205,7 @@ impl World {
     pub(super) fn receive(&mut self, to: u64, envelope: Envelope) -> Result<(), String> {
         if !self.cluster.server(to)?.up {
             let text = format!("n{to} is down: {} lost", envelope.message.name());
-            self.print(Line { kind: "send", text });
+            self.print_line(Line { kind: "send", text });
             return Ok(());
         }
         self.step(to, Input::Receive(Box::new(envelope)))

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{
-    Boot, ClusterId, Configuration, Entry, Input, LogIndex, LogPosition, Node, Options, PersistAck,
+    Boot, ClusterId, Configuration, Entry, LogIndex, LogPosition, Node, Options, PersistAck,
     ReadEntries, Role, SnapshotId,
 };
 
@@ -45,9 +45,9 @@ pub(super) struct Line {
 #[derive(Debug)]
 pub(super) struct World {
     pub(super) cluster: Cluster,
-    memos: BTreeMap<u64, Memo>,
+    pub(super) memos: BTreeMap<u64, Memo>,
     /// The categories of output lines that the script has muted.
-    pub(super) muted: BTreeSet<String>,
+    pub(super) muted: BTreeSet<&'static str>,
     /// The entries that leaders have appended, so that a script can name them by their terms.
     pub(super) appended: BTreeMap<LogPosition, Entry>,
     lines: Vec<String>,
@@ -81,7 +81,7 @@ impl World {
     }
 
     /// Prints `line` unless its category is muted.
-    pub(super) fn print(&mut self, line: Line) {
+    pub(super) fn print_line(&mut self, line: Line) {
         if !self.muted.contains(line.kind) {
             self.lines.push(line.text);
         }
@@ -103,11 +103,6 @@ impl World {
             return Err(format!("n{id} is down"));
         }
         Ok(&server.node)
-    }
-
-    /// Returns the next deadline of node `id`, in nanoseconds on the script's clock.
-    pub(super) fn due(&self, id: u64) -> Option<u64> {
-        self.cluster.server(id).ok()?.due().map(|due| due.0)
     }
 
     /// Adds a server with an empty disk and the initial configuration `initial`. The server is not
@@ -144,29 +139,15 @@ impl World {
         memo.append_round = 0;
 
         if let Err(error) = server.boot(now, change) {
-            self.print(Line { kind: "recover", text: format!("n{id} does not boot: {error}") });
+            self.print_line(Line {
+                kind: "recover",
+                text: format!("n{id} does not boot: {error}"),
+            });
             return Ok(false);
         }
 
         memo.printed_role = Some(server.node.role());
         memo.printed_commit = server.node.commit();
         Ok(true)
-    }
-
-    /// Completes and acknowledges the `nth` write that is in flight on `id`, counting from 0.
-    pub(super) fn sync(&mut self, id: u64, nth: usize) -> Result<(), String> {
-        let ack = self.write_in_flight(id, nth)?;
-        self.cluster.server_mut(id)?.disk.complete(nth)?;
-        self.memo(id).last_ack = Some(ack);
-        self.step(id, Input::Persisted(ack))
-    }
-
-    /// Returns the acknowledgement of the `nth` write that is in flight on `id`, counting from 0.
-    pub(super) fn write_in_flight(&self, id: u64, nth: usize) -> Result<PersistAck, String> {
-        let disk = &self.cluster.server(id)?.disk;
-        disk.in_flight().nth(nth).ok_or_else(|| {
-            let count = disk.in_flight().count();
-            format!("n{id} has no pending write number {}; it has {count} pending writes", nth + 1)
-        })
     }
 }
