@@ -19,8 +19,8 @@
 //! The expected output covers all visible behaviour, one line per event, and nothing happens unless
 //! a command causes it. A change to the protocol therefore shows up as a readable diff.
 //!
-//! A test binary only needs to call [`run`]. docs/reference/scripts.md is the reference for the language. The
-//! implementation is divided as follows:
+//! A test binary only needs to call [`run`]. docs/reference/scripts.md is the reference for the
+//! language. The implementation is divided as follows:
 //!
 //! - `parse.rs` splits a file into blocks, and a command into words.
 //! - `verb/` defines the commands and reads each into a [`Step`]. `forge.rs` reads forged messages,

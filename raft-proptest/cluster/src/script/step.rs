@@ -90,7 +90,7 @@ pub enum Action {
     Details(Details),
     /// `mute`, with the kinds of lines.
     Mute(Vec<&'static str>),
-    /// `unmute`. An empty list means all kinds of lines.
+    /// `unmute`, with the kinds of lines.
     Unmute(Vec<&'static str>),
     /// `ignore`, with the id that follows `inv:`.
     Ignore(String),

@@ -214,12 +214,10 @@ impl<'w, 's> Player<'w, 's> {
         let mut calm = Fates::new(&keyless, false);
         calm.heal(0, 0);
 
-        let auto_disk = scenario.setup.speeds.slow_disk == Some(false);
-        let server = Server { auto_disk, ..Server::default() };
         Self {
             fates: core::mem::replace(&mut world.fates, calm),
             scheduled_clients: world.probe_client(),
-            servers: vec![server; world.hosts.len()],
+            servers: vec![Server::default(); world.hosts.len()],
             world,
             scenario,
             flights: Vec::new(),

@@ -16,8 +16,8 @@ use crate::{
 };
 
 impl World {
-    /// Completes and acknowledges a write of `id`, unless an automatic disk has done so together with
-    /// a newer write.
+    /// Completes and acknowledges a write of `id`, unless an automatic disk has done so together
+    /// with a newer write.
     pub(super) fn sync(&mut self, id: u64, ack: PersistAck) -> Result<(), String> {
         let disk = &mut self.cluster.server_mut(id)?.disk;
         let Some(nth) = disk.in_flight().position(|pending| pending == ack) else { return Ok(()) };

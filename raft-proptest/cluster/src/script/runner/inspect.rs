@@ -7,6 +7,7 @@ use crate::script::{interpreter::Runner, print, step::Details, words};
 
 impl World {
     pub(super) fn mute(&mut self, kinds: &[&'static str]) -> Result<(), String> {
+        // The simulator accepts this mistake, and stored schedules may contain it.
         if kinds.is_empty() {
             return Err("missing argument: expected kinds of lines, or all".to_owned());
         }

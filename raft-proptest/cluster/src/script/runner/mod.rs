@@ -89,7 +89,7 @@ impl World {
             Action::Details(details) => self.print_details(details),
             Action::Mute(kinds) => self.mute(kinds),
             Action::Unmute(kinds) => {
-                self.muted.retain(|kind| !kinds.is_empty() && !kinds.contains(kind));
+                self.muted.retain(|kind| !kinds.contains(kind));
                 Ok(())
             }
             Action::Ignore(id) => {

@@ -58,7 +58,7 @@ pub(super) const VERBS: &[Verb] = &[
         name: "unmute",
         usage: "[KIND,…]",
         about: "Prints these kinds of lines again (default: all).",
-        read: |reader| Ok(Action::Unmute(kinds(&mut reader.args)?).into()),
+        read: unmute,
     },
     Verb {
         name: "ignore",
@@ -96,6 +96,11 @@ fn kinds(args: &mut Args<'_>) -> Result<Vec<&'static str>, String> {
         }
     }
     Ok(found)
+}
+
+fn unmute(reader: &mut Reader<'_>) -> Result<Step, String> {
+    let named = kinds(&mut reader.args)?;
+    Ok(Action::Unmute(if named.is_empty() { print::KINDS.to_vec() } else { named }).into())
 }
 
 fn ignore(reader: &mut Reader<'_>) -> Result<Step, String> {
