@@ -21,34 +21,34 @@ impl LastCampaign {
             self.at = now;
         }
     }
+
+    /// Returns whether an election counts as ongoing at `now`, with an `election` timeout.
+    const fn is_recent(&self, now: Ns, election: Ns) -> bool {
+        now.saturating_sub(self.at) <= election.saturating_mul(RECENT_TIMEOUTS)
+    }
 }
 
 impl World<'_> {
     /// Classifies the reason why the current phase has not reached its goal.
     pub(super) fn diagnose(&self) -> Stall {
-        let alive = self.healed_nodes().filter(|host| host.process.is_some());
+        let alive = self.hosts.healed().filter(|host| host.process.is_some());
         let leaders = alive.filter(|host| host.view.role == Role::Leader);
         let Some(leader) = leaders.max_by_key(|host| host.view.term) else {
-            let since = self.watch.now.saturating_sub(self.campaigns.at);
-            return if since > self.election().saturating_mul(RECENT_TIMEOUTS) {
-                Stall::NoCandidate
-            } else {
-                Stall::NoWinner
-            };
+            let is_electing = self.campaigns.is_recent(self.watch.now, self.election());
+            return if is_electing { Stall::NoWinner } else { Stall::NoCandidate };
         };
 
         let view = &leader.view;
         if view.commit < view.last.index {
             return if view.outgoing.is_empty() { Stall::NoCommit } else { Stall::NoJointCommit };
         }
-        if self.stage == Stage::Quiesce {
+        if self.phases.stage() == Stage::Quiesce {
             return self.diagnose_catch_up(leader);
         }
 
-        let pending = self.clients.iter().filter_map(|client| client.pending.as_ref());
-        if pending.clone().any(|pending| !pending.call.is_read()) {
+        if self.clients.has_pending_write() {
             Stall::WritePending
-        } else if pending.count() > 0 {
+        } else if self.clients.all_pending().next().is_some() {
             Stall::ReadPending
         } else {
             Stall::MembersBusy

@@ -2,7 +2,7 @@
 //!
 //! A handler returns whether the event counts as an event of the run.
 
-use super::{Event, World, clients::history::Request, phases::Stage, queue::Class};
+use super::{Event, World, clients::history::Request, queue::Class};
 use crate::{
     oracle::Fact,
     process::{Input, Snapshot},
@@ -28,8 +28,8 @@ impl World<'_> {
             Event::Fault { at } => self.on_fault(at),
             Event::Step { at } => self.on_step(at as usize),
             Event::CutEnds { number } => {
-                if self.stage == Stage::Chaos {
-                    self.net.cuts.end(&mut self.net.links, number);
+                if self.phases.in_chaos() {
+                    self.net.end_partition(number);
                 }
                 false
             }

@@ -5,7 +5,7 @@
 
 use raft_core::{Term, chunk::ChunkMessage};
 
-use super::{node::chunks::TransferEvent, node::snapshots::SnapshotTransfer};
+use super::node::{snapshots::SnapshotTransfer, transfers::TransferEvent};
 use crate::{
     process::{Snapshot, erased::AnyMessage},
     units::Ns,

@@ -5,7 +5,11 @@ use std::collections::BTreeMap;
 use raft_core::{HardState, NodeId, driver::NodeState};
 use raft_json::Value;
 
-use super::{World, observe::Watch};
+use super::{
+    World,
+    node::{host::Host, hosts::Hosts},
+    observe::Watch,
+};
 use crate::{
     explain::evidence::{
         self, Deviations, Evidence, Inherited, Message, Obstacle, Obstacles, Topic, internals,
@@ -228,6 +232,63 @@ impl Watch {
             (declared != Deviations::default()).then_some(Evidence::Deviations(declared))
         });
     }
+
+    /// Records the input that the node on `host` is about to handle.
+    #[cold]
+    pub(super) fn record_input(&mut self, host: &Host, input: &Input<Erased>) {
+        let now = host.clock.local(self.now);
+        self.record_evidence(|| host.process.as_ref().and(steps::of_input(host.id.0, now, input)));
+
+        let core = host.process.as_ref().and_then(|process| process.peek::<Core>());
+        if let (Input::Operate(operation), Some(core)) = (input, core) {
+            self.record_evidence(|| {
+                core.objection(now, operation).map(|why| rejection(host.id, &why))
+            });
+        }
+    }
+
+    /// Records the state of node `n` after a step, and its rejection of an operator's request.
+    #[cold]
+    pub(super) fn record_step(&mut self, hosts: &Hosts, n: usize, answer: Option<Answer>) {
+        let host = &hosts[n];
+        let Some(process) = &host.process else { return };
+        let Some(recorder) = self.recorder() else { return };
+        if let Some(Answer::Refused { why, .. }) = answer {
+            recorder.add(&rejection(host.id, &why.replace('-', " ")));
+        }
+
+        let core = process.peek::<Core>().map(|core| NodeState::of(core.node()));
+        // A system with a fixed membership does not report its voters.
+        let is_fixed = core.is_none()
+            && host.view.voters.is_empty()
+            && hosts.len() == hosts.initial_voters().len();
+        let fixed = is_fixed
+            .then(|| NodeView { voters: hosts.initial_voters().to_vec(), ..(*host.view).clone() });
+        recorder.status(
+            host.id,
+            (fixed.as_ref().unwrap_or(&host.view), process.deadline().is_some()),
+            core.as_ref(),
+        );
+    }
+
+    /// Records an output of `node` that is about to be executed. `has_sessions` specifies whether
+    /// commands are records of the state machine layer.
+    #[cold]
+    pub(super) fn record_effect(
+        &mut self,
+        node: NodeId,
+        effect: &Effect<Erased>,
+        has_sessions: bool,
+    ) {
+        self.record_evidence(|| steps::of_effect(node.0, effect));
+
+        let Some(recorder) = self.recorder() else { return };
+        recorder.act(node);
+        if let Effect::Persist { entries, .. } = effect {
+            recorder.has_sessions = has_sessions;
+            entries.iter().for_each(|entry| recorder.entry(node, entry));
+        }
+    }
 }
 
 /// Describes `message`, which has the number `id` in its run.
@@ -248,6 +309,15 @@ fn rejection(node: NodeId, why: &str) -> Evidence {
     Evidence::Output { n: node.0, topic: Topic::Membership, text }
 }
 
+/// Adds the private fields of the running `raft-core` nodes to the `last` line of the trace.
+#[cold]
+pub(super) fn record_internals(hosts: &[Host], last: &mut Line) {
+    let cores = hosts.iter().filter_map(|host| host.process.as_ref()?.peek::<Core>());
+    for fact in cores.filter_map(|core| internals::of(core.node())) {
+        evidence::append(&mut last.rest, &fact);
+    }
+}
+
 impl World<'_> {
     /// Records the lasting effects of faults. Call this only if the run is traced.
     #[cold]
@@ -260,7 +330,7 @@ impl World<'_> {
             all.push((Obstacle::MachineHangs(n), host.condition.machine_hangs_until));
 
             for (to, peer) in self.hosts.iter().enumerate().filter(|(to, _)| *to != from) {
-                let links = &self.net.links;
+                let links = self.net.links();
                 all.push((Obstacle::Clogged(n, peer.id.0), links.clogged_until(from, to)));
                 if links.is_cut(from, to) {
                     all.push((Obstacle::Cut(n, peer.id.0), Ns::MAX));
@@ -269,67 +339,5 @@ impl World<'_> {
         }
 
         self.watch.record_obstacles(all);
-    }
-
-    /// Adds the private fields of the running `raft-core` nodes to the `last` line of the trace.
-    #[cold]
-    pub(super) fn record_internals(&self, last: &mut Line) {
-        let cores = self.hosts.iter().filter_map(|host| host.process.as_ref()?.peek::<Core>());
-        for fact in cores.filter_map(|core| internals::of(core.node())) {
-            evidence::append(&mut last.rest, &fact);
-        }
-    }
-
-    /// Records the input that node `n` is about to handle.
-    #[cold]
-    pub(super) fn record_input(&mut self, n: usize, input: &Input<Erased>) {
-        let host = &self.hosts[n];
-        let now = host.clock.local(self.watch.now);
-        self.watch
-            .record_evidence(|| host.process.as_ref().and(steps::of_input(host.id.0, now, input)));
-
-        let core = host.process.as_ref().and_then(|process| process.peek::<Core>());
-        if let (Input::Operate(operation), Some(core)) = (input, core) {
-            self.watch.record_evidence(|| {
-                core.objection(now, operation).map(|why| rejection(host.id, &why))
-            });
-        }
-    }
-
-    /// Records the state of node `n` after a step, and its rejection of an operator's request.
-    #[cold]
-    pub(super) fn record_step(&mut self, n: usize, answer: Option<Answer>) {
-        let host = &self.hosts[n];
-        let Some(process) = &host.process else { return };
-        let Some(recorder) = self.watch.recorder() else { return };
-        if let Some(Answer::Refused { why, .. }) = answer {
-            recorder.add(&rejection(host.id, &why.replace('-', " ")));
-        }
-
-        let core = process.peek::<Core>().map(|core| NodeState::of(core.node()));
-        // A system with a fixed membership does not report its voters.
-        let is_fixed =
-            core.is_none() && host.view.voters.is_empty() && self.hosts.len() == self.voters.len();
-        let fixed =
-            is_fixed.then(|| NodeView { voters: self.voters.clone(), ..(*host.view).clone() });
-        recorder.status(
-            host.id,
-            (fixed.as_ref().unwrap_or(&host.view), process.deadline().is_some()),
-            core.as_ref(),
-        );
-    }
-
-    /// Records an output of node `n` that is about to be executed.
-    #[cold]
-    pub(super) fn record_effect(&mut self, n: usize, effect: &Effect<Erased>) {
-        let node = self.hosts[n].id;
-        self.watch.record_evidence(|| steps::of_effect(node.0, effect));
-
-        let Some(recorder) = self.watch.recorder() else { return };
-        recorder.act(node);
-        if let Effect::Persist { entries, .. } = effect {
-            recorder.has_sessions = self.layer.is_some();
-            entries.iter().for_each(|entry| recorder.entry(node, entry));
-        }
     }
 }

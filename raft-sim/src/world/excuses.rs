@@ -2,9 +2,20 @@
 
 use raft_core::{NodeId, Role};
 
-use super::{World, node::host::Host};
+use super::node::{host::Host, hosts::Hosts};
+use crate::schedule::plan::Knobs;
 
-impl World<'_> {
+/// The nodes that healing has kept in the cluster.
+pub(super) struct HealedCluster<'a> {
+    hosts: &'a Hosts,
+    knobs: &'a Knobs,
+}
+
+impl<'a> HealedCluster<'a> {
+    pub(super) const fn new(hosts: &'a Hosts, knobs: &'a Knobs) -> Self {
+        Self { hosts, knobs }
+    }
+
     /// Returns the reason why the healed cluster need not recover, if there is one.
     pub(super) fn excuse(&self) -> Option<&'static str> {
         if !self.has_quorum() {
@@ -21,7 +32,8 @@ impl World<'_> {
         // Ignore nodes that have missed a committed configuration, because they cannot win an
         // election with their older one.
         let committed = self
-            .healed_nodes()
+            .hosts
+            .healed()
             .map(|host| &host.view)
             .filter(|view| view.configuration <= view.commit);
         let newest = committed.map(|view| view.configuration).max().unwrap_or_default();
@@ -30,9 +42,9 @@ impl World<'_> {
             let is_joining = host.cannot_vote() && !host.view.voters.contains(&host.id);
             !host.boot_failed && !host.gone && !is_joining && host.view.configuration >= newest
         };
-        self.healed_nodes().filter(may_campaign).any(|host| {
+        self.hosts.healed().filter(may_campaign).any(|host| {
             let view = &host.view;
-            let voters = if view.voters.is_empty() { &self.voters } else { &view.voters };
+            let voters = self.hosts.voters_in(view);
             let can_win = |half: &[NodeId]| {
                 self.has_healed_quorum(half) && !self.is_barred_by_early_voter(host, half)
             };
@@ -76,25 +88,25 @@ impl World<'_> {
     /// that does not know of its removal raises the term of every node that it asks for a vote
     /// (thesis §4.2.3). With check-quorum, the core ignores such requests while it has a leader.
     fn has_disruptive_node(&self) -> bool {
-        let knobs = &self.schedule.plan.knobs;
-        if knobs.pre_vote || (knobs.check_quorum && self.healed_nodes().any(Host::runs_core)) {
+        let knobs = self.knobs;
+        if knobs.pre_vote || (knobs.check_quorum && self.hosts.healed().any(Host::runs_core)) {
             return false;
         }
 
-        let newest = self.healed_nodes().max_by_key(|host| host.view.last);
+        let newest = self.hosts.healed().max_by_key(|host| host.view.last);
         let Some(newest) = newest else { return false };
 
         let is_voter =
             |node| newest.view.voters.contains(node) || newest.view.outgoing.contains(node);
         let campaigns = |host: &Host| host.view.role == Role::Candidate;
         !newest.view.voters.is_empty()
-            && self.healed_nodes().any(|host| campaigns(host) && !is_voter(&host.id))
+            && self.hosts.healed().any(|host| campaigns(host) && !is_voter(&host.id))
     }
 
     /// Returns those of `nodes` that were healed and able to boot, and whose log no script has taken.
     fn healed_among(&self, nodes: &[NodeId]) -> impl Iterator<Item = &Host> {
         let is_usable = |host: &Host| !host.boot_failed && !host.condition.lost_log;
-        self.healed_nodes().filter(move |host| is_usable(host) && nodes.contains(&host.id))
+        self.hosts.healed().filter(move |host| is_usable(host) && nodes.contains(&host.id))
     }
 
     fn intact_among(&self, nodes: &[NodeId]) -> impl Iterator<Item = &Host> {

@@ -3,7 +3,7 @@
 
 use raft_core::{LogIndex, NodeId, PeerStatus};
 
-use super::{Event, World, event::tie, node::host::ClientRequest, phases::Stage, queue::Class};
+use super::{Event, World, event::tie, node::host::ClientRequest, queue::Class};
 use crate::{
     oracle::{Cluster, Fact, NodeFaults, NodeState, PendingRequest, Progress, Rule, Strictness},
     process::Standing,
@@ -30,7 +30,7 @@ impl World<'_> {
 
     /// Schedules the next periodic check of the whole cluster, while faults last.
     pub(super) fn schedule_survey(&mut self) {
-        if Progress::applies(self) && self.stage == Stage::Chaos {
+        if Progress::applies(self) && self.phases.in_chaos() {
             let at = self.watch.now.saturating_add(self.election().saturating_mul(SURVEY_EVERY));
             self.push(at, Class::World, tie::SURVEY, 0, Event::Survey);
         }
@@ -38,7 +38,7 @@ impl World<'_> {
 
     pub(super) fn on_survey(&mut self) {
         // These checks assume that timers fire and messages arrive by themselves.
-        if self.stage != Stage::Chaos || self.manual.was_used {
+        if !self.phases.in_chaos() || self.manual.was_used() {
             return;
         }
 
@@ -161,16 +161,13 @@ impl Cluster for World<'_> {
     }
 
     fn connected(&self, a: usize, b: usize) -> bool {
-        let links = &self.net.links;
+        let links = self.net.links();
         let now = self.watch.now;
         links.carries(a, b, now) && links.carries(b, a, now)
     }
 
     fn write_pending(&self) -> bool {
-        self.clients
-            .iter()
-            .filter_map(|client| client.pending.as_ref())
-            .any(|operation| !operation.call.is_read())
+        self.clients.has_pending_write()
     }
 
     fn command_bytes_max(&self) -> u64 {
@@ -182,7 +179,7 @@ impl Cluster for World<'_> {
     }
 
     fn all_upgraded(&self) -> bool {
-        self.all_at_newest_level()
+        self.hosts.all_at_newest_level()
     }
 
     fn majority_lost(&self) -> bool {
@@ -194,7 +191,7 @@ impl Cluster for World<'_> {
     }
 
     fn skip_requested(&self) -> bool {
-        self.poison.skip_requested
+        self.poison.is_skip_requested()
     }
 
     fn poisoned(&self) -> &[LogIndex] {

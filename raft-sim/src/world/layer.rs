@@ -7,7 +7,7 @@ use raft_core::{LogIndex, NodeId, SnapshotMeta};
 
 use super::World;
 use crate::{
-    layer::{CORRUPT_IMAGE, Rule as LayerRule, Sight, TTL_WRITES},
+    layer::{Rule as LayerRule, Sight, TTL_WRITES},
     oracle::{Defect, Details, Observation, Rule, broken, coverage::Point},
     process::Entry,
     schedule::plan::Plan,
@@ -113,17 +113,7 @@ impl World<'_> {
 
         let host = &mut self.hosts[n];
         let data = host.machine.data().clone();
-        for process in host.process.iter_mut().chain(&mut host.shadow) {
-            process.install(index, data.clone());
-        }
-    }
-
-    /// Gives the state machine layer of node `n` corrupt data for the snapshot at `index`.
-    pub(super) fn fail_install_in_layer(&mut self, n: usize, index: LogIndex) {
-        let host = &mut self.hosts[n];
-        for process in host.process.iter_mut().chain(&mut host.shadow) {
-            process.install(index, bytes::Bytes::from_static(CORRUPT_IMAGE));
-        }
+        host.install_data(index, &data);
     }
 
     /// Returns whether the state machine layer has no outstanding obligations to clients.
@@ -132,7 +122,7 @@ impl World<'_> {
     }
 
     fn layer_obligation(&self) -> Option<(LayerRule, Details)> {
-        let is_healed = |node| self.healed_nodes().any(|host| host.id == node);
+        let is_healed = |node| self.hosts.healed().any(|host| host.id == node);
         self.layer.as_ref()?.unmet_obligation(is_healed)
     }
 

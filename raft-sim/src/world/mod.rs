@@ -26,47 +26,43 @@ mod phases;
 pub(crate) mod queue;
 mod regions;
 pub(crate) mod script;
+pub(crate) mod tally;
 pub(crate) mod timeline;
 
 use core::cell::RefCell;
 
-use clock::Clock;
+use clients::{drain::DrainState, pool::Clients};
+use diagnosis::LastCampaign;
 use event::{Event, tie};
-pub(crate) use faults::manual::enables_leases;
-use node::host::Host;
+use faults::{control::Control, old_messages::OldMessages, poisoned::Poison, versions::Versions};
+pub(crate) use faults::{
+    manual::enables_leases,
+    triggers::{TriggeredFault, Triggers},
+};
+use node::{hosts::Hosts, known_snapshots::KnownSnapshots, shadow::ShadowBuffers};
 use observe::Watch;
-use phases::Stage;
+use operator::{lost_majority::RecoveryState, replacement::DiskReplacement, requests::Upkeep};
+use phases::{Phases, Stage};
 use queue::{Class, Queue};
-use raft_core::{LogIndex, NodeId, Options};
+use raft_core::{NodeId, chunk::ChunkOptions};
+use tally::{FaultCounts, Tally};
 
 use crate::{
     fault::fates::Fates,
     oracle::{Monitors, OracleLevel, OracleSetup, Oracles, Rule, Strictness},
-    outcome::{AxisCount, FatesMet, LinHow, RunOptions, RunOutcome, RunStats, Verdict},
+    outcome::{FatesMet, LinHow, RunOptions, RunOutcome, RunStats, Verdict},
     process::{
-        Effect, EntryId, Kind, Snapshot,
-        erased::{AnyMessage, Erased, ProcessFns},
+        Effect, EntryId, Kind,
+        erased::{Erased, ProcessFns},
     },
-    schedule::{
-        Fault, Schedule,
-        plan::{AxisId, VersionPlan},
-        strike::{Demand, Strike},
-    },
+    schedule::{Fault, Schedule, plan::VersionPlan, strike::Demand},
     units::Ns,
     world::{
-        clients::{
-            client::Client,
-            history::{Epochs, History},
-        },
-        net::{Net, wide::WideArea},
+        clients::history::{Epochs, History},
+        net::Net,
     },
 };
 
-/// Identifies the random choice of whether a node is run twice in parallel, on the same inputs, to
-/// check determinism.
-const CHOOSE_SHADOW: u64 = 0x10;
-/// The key domain of the random choice of the first node that a client tries.
-const CHOOSE_FIRST_TARGET: u64 = 0x13;
 /// The goal of the current phase is checked at least once in this many events.
 const GOAL_CHECK_EVERY: u64 = 1024;
 
@@ -116,7 +112,8 @@ pub(crate) fn refused(why: &str) -> RunOutcome {
     }
 }
 
-/// The complete state of one simulator run.
+/// The complete state of one simulator run. Each part owns its state and the decisions that need
+/// nothing else. The methods of `World` pass events between the parts.
 struct World<'s> {
     schedule: &'s Schedule,
     options: &'s RunOptions,
@@ -126,65 +123,48 @@ struct World<'s> {
     /// The [`Event::code`] of the event that is being handled.
     event_code: u64,
     fates: Fates,
+    strict: Strictness,
+    phases: Phases,
+    script: script::Scripted,
+    manual: Control,
+
+    hosts: Hosts,
     net: Net,
-    /// The links between regions, if the schedule has regions.
-    wide: Option<Box<WideArea>>,
-    timeline: Option<&'s mut timeline::Timeline>,
-    voters: Vec<NodeId>,
-    hosts: Vec<Host>,
-    clients: Vec<Client>,
-    /// The host indexes of the nodes to which clients send requests.
-    targets: Vec<u8>,
+    versions: Versions,
+    /// The options of snapshot transfers, if snapshots are transferred in chunks.
+    chunks: Option<ChunkOptions>,
+    known_snapshots: KnownSnapshots,
+
+    clients: Clients,
     history: History,
-    /// The next unused number under which a client appears in the history.
-    next_process: u64,
-    unknown_ops: u64,
-    /// The number of snapshots that nodes have taken.
-    snapshots_taken: u64,
+    drain: DrainState,
+
+    triggers: Triggers,
+    old_messages: OldMessages,
+    poison: Poison,
+
+    replacement: DiskReplacement,
+    recovery: RecoveryState,
+    upkeep: Upkeep,
     /// Whether the latest operator request was accepted.
     operation_accepted: bool,
-    versions: faults::versions::Versions,
-    /// The latest time to which a pause may have postponed an event.
-    last_pause_end: Ns,
-    poison: faults::poison::Poison,
-    replacement: operator::replace_disk::DiskReplacement,
-    recovery: operator::recover::RecoveryState,
-    triggers: faults::triggered::Triggers<AnyMessage>,
-    manual: faults::manual::Control,
-    strict: Strictness,
-    upkeep: operator::upkeep::Upkeep,
-    /// The limits of a snapshot transfer, if snapshots are transferred in chunks.
-    chunks: Option<node::chunks::ChunkLimits>,
+    /// Whether the operator's next visit is already scheduled.
+    operator_scheduled: bool,
+
+    watch: Watch,
     /// The monitors are in a cell because they read the rest of the world while they update themselves.
     monitors: RefCell<Monitors>,
     /// The oracle of the state machine layer, if the nodes run that layer.
     layer: Option<crate::layer::Judge>,
-    /// Whether the operator's next visit is already scheduled.
-    operator_scheduled: bool,
-    snapshots_installed: u64,
-    config_changes: u64,
-    config_changed_at: LogIndex,
-    watch: Watch,
-    stage: Stage,
-    draining: clients::drain::DrainState,
-    campaigns: diagnosis::LastCampaign,
-    /// The reason why the cluster was not required to recover, if it did not recover.
-    excused: Option<String>,
-    /// Whether something has happened that requires the goal of the current phase to be checked
-    /// again.
-    goal_check_due: bool,
-    axes: Vec<AxisCount>,
-    reordered: u64,
+    campaigns: LastCampaign,
+    faults: FaultCounts,
+    tally: Tally,
+    timeline: Option<&'s mut timeline::Timeline>,
+
+    /// Buffers that each step reuses.
     effects: Vec<Effect<Erased>>,
-    shadow_buffers: node::shadow::ShadowBuffers,
-    /// Whether the healed nodes must converge before they get a new write.
-    withholds_probe: bool,
-    backlog: phases::Backlog,
+    shadow_buffers: ShadowBuffers,
     scratch: Vec<EntryId>,
-    /// The snapshots that were taken or sent, for looking up the contents of a snapshot that
-    /// arrives in messages.
-    known_snapshots: Vec<Snapshot>,
-    script: script::Scripted,
 }
 
 impl<'s> World<'s> {
@@ -195,27 +175,13 @@ impl<'s> World<'s> {
         kind: Kind,
     ) -> Self {
         let plan = &schedule.plan;
-        let operable = kind.promises.operable;
-        let has_spares = operable || kind.liberties.members_only;
-        let nodes = if has_spares { plan.nodes() } else { plan.voters } as usize;
-        let mixes_versions = operable && plan.versions != VersionPlan::default();
-        let voters: Vec<NodeId> = (1..=u64::from(plan.voters)).map(NodeId).collect();
         let fates = Fates::new(schedule, options.materialise);
-        let oracles = oracles_of(schedule, options, &kind, &voters);
+        let oracles = oracles_of(schedule, options, &kind);
+        let shadow_one_in = if oracles.is_on(Rule::Pure) { options.shadow_one_in } else { 0 };
+        let hosts = Hosts::new(schedule, family, &kind, &fates, shadow_one_in);
+        let nodes = hosts.len();
+        let mixes_versions = kind.promises.operable && plan.versions != VersionPlan::default();
 
-        let is_shadowed = |n: usize| {
-            options.shadow_one_in > 0
-                && oracles.is_on(Rule::Pure)
-                && fates.choose(CHOOSE_SHADOW, n as u64, options.shadow_one_in) == 0
-        };
-        let hosts =
-            (0..nodes).map(|n| host_of(schedule, family, &kind, n, is_shadowed(n))).collect();
-
-        let replays_old_messages = schedule.faults.iter().any(|timed| {
-            matches!(timed.fault, Fault::AtMoment { strike: Strike::OldMessages, .. })
-        });
-        let clients = clients_of(schedule);
-        let next_process = clients.len() as u64;
         let mut watch = Watch::new(oracles, options.trace);
         watch.record_deviations(&kind);
 
@@ -227,49 +193,36 @@ impl<'s> World<'s> {
             queue: Queue::new(),
             event_code: 0,
             fates,
-            net: Net::new(nodes),
-            wide: WideArea::new(plan.regions.clone(), nodes),
-            timeline: None,
-            hosts,
-            voters,
-            clients,
-            targets: (0..nodes as u8).collect(),
-            history: History::default(),
-            next_process,
-            unknown_ops: 0,
-            snapshots_taken: 0,
-            operation_accepted: false,
-            versions: faults::versions::Versions::new(mixes_versions),
-            last_pause_end: 0,
-            poison: faults::poison::Poison::default(),
-            replacement: operator::replace_disk::DiskReplacement::default(),
-            recovery: operator::recover::RecoveryState::default(),
-            triggers: faults::triggered::Triggers::new(nodes, replays_old_messages),
-            manual: faults::manual::Control::new(nodes),
-            chunks: node::chunks::sizes(schedule),
-            monitors: RefCell::new(Monitors::new(nodes)),
             strict: Strictness::of(schedule),
-            upkeep: operator::upkeep::Upkeep::of(schedule),
-            layer: crate::layer::Judge::of((family.answers_itself)(kind.variant)),
-            operator_scheduled: false,
-            snapshots_installed: 0,
-            config_changes: 0,
-            config_changed_at: LogIndex::ZERO,
-            watch,
-            stage: Stage::Chaos,
-            draining: clients::drain::DrainState::default(),
-            campaigns: diagnosis::LastCampaign::default(),
-            excused: None,
-            goal_check_due: false,
-            axes: vec![AxisCount::default(); AxisId::ALL.len()],
-            reordered: 0,
-            effects: Vec::with_capacity(64),
-            shadow_buffers: node::shadow::ShadowBuffers::default(),
-            withholds_probe: false,
-            backlog: phases::Backlog::default(),
-            scratch: Vec::with_capacity(64),
-            known_snapshots: Vec::new(),
+            phases: Phases::new(),
             script: script::Scripted::default(),
+            manual: Control::new(nodes),
+            hosts,
+            net: Net::new(nodes, plan.regions.clone()),
+            versions: Versions::new(mixes_versions),
+            chunks: node::transfers::chunk_options(schedule),
+            known_snapshots: KnownSnapshots::default(),
+            clients: Clients::new(schedule, nodes),
+            history: History::default(),
+            drain: DrainState::default(),
+            triggers: Triggers::default(),
+            old_messages: OldMessages::new(schedule, nodes),
+            poison: Poison::default(),
+            replacement: DiskReplacement::default(),
+            recovery: RecoveryState::default(),
+            upkeep: Upkeep::of(schedule),
+            operation_accepted: false,
+            operator_scheduled: false,
+            watch,
+            monitors: RefCell::new(Monitors::new(nodes)),
+            layer: crate::layer::Judge::of((family.answers_itself)(kind.variant)),
+            campaigns: LastCampaign::default(),
+            faults: FaultCounts::default(),
+            tally: Tally::default(),
+            timeline: None,
+            effects: Vec::with_capacity(64),
+            shadow_buffers: ShadowBuffers::default(),
+            scratch: Vec::with_capacity(64),
         }
     }
 
@@ -283,17 +236,6 @@ impl<'s> World<'s> {
     /// Records that the current event has reached node `n`, under `name` in the trace.
     fn begin(&mut self, name: &'static str, n: usize) {
         self.watch.begin(self.event_code, name, self.hosts.get(n).map_or(0, |host| host.id.0));
-    }
-
-    /// Counts one injected fault for each bit that is set in `axes`.
-    fn count_axes(&mut self, mut axes: u32) {
-        while axes != 0 {
-            let at = axes.trailing_zeros() as usize;
-            axes &= !(1 << at);
-            if let Some(count) = self.axes.get_mut(at) {
-                count.injected += 1;
-            }
-        }
     }
 
     fn schedule_boots(&mut self) {
@@ -312,9 +254,8 @@ impl<'s> World<'s> {
         }
         self.queue_steps();
 
-        for client in 0..self.clients.len() {
-            self.clients[client].turn =
-                self.fates.choose(CHOOSE_FIRST_TARGET, client as u64, 1 << 16);
+        for client in 0..self.clients.count() {
+            self.clients.choose_first_target(client, &self.fates);
             self.schedule_next_operation(client);
         }
     }
@@ -329,7 +270,7 @@ impl<'s> World<'s> {
         self.queue.begin();
 
         let mut out_of_events = false;
-        while self.stage != Stage::Over && self.watch.violation.is_none() {
+        while !self.phases.is_over() && self.watch.violation.is_none() {
             let Some((now, event)) = self.queue.pop() else { break };
             self.watch.now = now;
 
@@ -338,7 +279,7 @@ impl<'s> World<'s> {
                     self.show_processes();
                 }
                 self.fates.pass(self.watch.events);
-                if self.manual.is_active && self.fates.has_redrawn() {
+                if self.manual.is_active() && self.fates.has_redrawn() {
                     self.end_manual_control();
                 }
                 self.watch.end();
@@ -347,11 +288,12 @@ impl<'s> World<'s> {
                     out_of_events = true;
                     break;
                 }
-                self.goal_check_due |= self.watch.events.is_multiple_of(GOAL_CHECK_EVERY);
+                if self.watch.events.is_multiple_of(GOAL_CHECK_EVERY) {
+                    self.phases.request_goal_check();
+                }
             }
 
-            if self.goal_check_due {
-                self.goal_check_due = false;
+            if self.phases.take_goal_check() {
                 self.check_goal();
             }
             if self.timeline.is_some() {
@@ -379,40 +321,28 @@ impl<'s> World<'s> {
     /// Returns a schedule that lists every exceptional outcome of this run explicitly.
     fn materialise(&mut self) -> Schedule {
         let mut exceptions = self.fates.exceptions();
-        exceptions.extend(self.applied_steps());
+        exceptions.extend(self.manual.applied_steps(&self.schedule.exceptions));
 
         let mut schedule = self.schedule.materialised(exceptions);
-        self.list_recorded_steps(&mut schedule);
+        self.manual.list_recorded_steps(&mut schedule, self.watch.now);
         schedule
-    }
-
-    /// Returns the verdict that holds before the client history is checked.
-    fn take_verdict(&mut self, out_of_events: bool) -> Verdict {
-        match (self.watch.violation.take(), self.excused.take()) {
-            (Some(violation), _) => Verdict::Violation(violation),
-            (None, Some(why)) => Verdict::Excused(why),
-            (None, None) if out_of_events => Verdict::Inconclusive(format!(
-                "the run did not end within {} events",
-                self.schedule.plan.events_max
-            )),
-            (None, None) => Verdict::Clean,
-        }
     }
 
     /// Runs the final checks, including linearizability, and builds the outcome of the run.
     fn finish(mut self, out_of_events: bool) -> RunOutcome {
-        for n in 0..self.hosts.len() {
-            self.report_shadow(n);
+        for host in self.hosts.iter_mut() {
+            host.report_shadow(&mut self.watch);
         }
-        self.count_static_axes();
+
         let materialised = self.options.materialise.then(|| self.materialise());
         self.watch.close();
 
         let mut checks = self.watch.oracles.checks().to_vec();
-        let ops = self.history.len();
+        let (ops, unknown_ops) = (self.history.len(), self.history.unknown());
         let Epochs { previous, last: mut history } =
             core::mem::take(&mut self.history).into_epochs();
-        let mut verdict = self.take_verdict(out_of_events);
+        let cut_off_at = out_of_events.then_some(self.schedule.plan.events_max);
+        let mut verdict = self.watch.take_verdict(self.phases.take_excuse(), cut_off_at);
 
         let mut method = LinHow::Skipped;
         let checks_history = self.options.oracles == OracleLevel::All
@@ -420,7 +350,8 @@ impl<'s> World<'s> {
             && self.watch.oracles.is_on(Rule::Linearizable);
         if checks_history && !matches!(verdict, Verdict::Violation(_)) {
             checks[Rule::Linearizable as usize] += 1;
-            method = self.check_epochs(previous, &mut history, &mut verdict);
+            method =
+                linearizable::check_epochs(&mut self.watch, previous, &mut history, &mut verdict);
         }
         if verdict == Verdict::Clean
             && let Some(why) = &self.script.failure
@@ -432,7 +363,7 @@ impl<'s> World<'s> {
         let fates = FatesMet { applied: applied + self.manual.applied(), listed };
         let mut trace = self.watch.take_trace();
         if let (Verdict::Violation(_), Some(last)) = (&verdict, trace.last_mut()) {
-            self.record_internals(last);
+            evidence::record_internals(&self.hosts, last);
         }
 
         let oracles = &self.watch.oracles;
@@ -443,15 +374,15 @@ impl<'s> World<'s> {
                 events: self.watch.events,
                 commits: oracles.commits(),
                 terms: oracles.terms(),
-                config_changes: self.config_changes,
-                snapshots: self.snapshots_installed,
+
                 ops,
-                unknown_ops: self.unknown_ops,
+                unknown_ops,
                 virtual_ns: self.watch.now,
-                axes: self.axes,
+
                 checks,
                 marks: oracles.hits().to_vec(),
                 lin: method,
+                ..self.tally.stats(&self.faults, self.schedule)
             },
             materialised,
             fates,
@@ -463,14 +394,10 @@ impl<'s> World<'s> {
 }
 
 /// Creates the oracles for a run of `schedule` on processes of one `kind`.
-fn oracles_of(
-    schedule: &Schedule,
-    options: &RunOptions,
-    kind: &Kind,
-    voters: &[NodeId],
-) -> Oracles {
+fn oracles_of(schedule: &Schedule, options: &RunOptions, kind: &Kind) -> Oracles {
+    let voters: Vec<NodeId> = (1..=u64::from(schedule.plan.voters)).map(NodeId).collect();
     let setup = OracleSetup {
-        voters,
+        voters: &voters,
         promises: kind.promises,
         without: &options.without,
         level: options.oracles,
@@ -486,35 +413,6 @@ fn oracles_of(
         oracles.demand_confirmed_reads();
     }
     oracles
-}
-
-/// Creates the host at index `n`, whose node has not booted yet.
-fn host_of(schedule: &Schedule, family: ProcessFns, kind: &Kind, n: usize, shadowed: bool) -> Host {
-    let id = NodeId(n as u64 + 1);
-    let drift_ppb = schedule.drift_ppb.get(n).copied().unwrap_or(0);
-    let clock = Clock::new(clock::origin(n), drift_ppb);
-    let is_old = schedule.plan.versions.old.contains(&id.0);
-    let level = if is_old { Options::LEVEL_MAX - 1 } else { Options::LEVEL_MAX };
-
-    let mut host = Host::new(id, clock, shadowed, level);
-    host.overrides = node::overrides::NodeOverrides::of(schedule, id.0, kind.promises.operable);
-    // The state machine of the `rsm` layer is always volatile.
-    host.overrides.durable_machine &= !(family.answers_itself)(kind.variant);
-    host
-}
-
-/// Creates the schedule's clients with their operations, plus one client for the simulator's probes
-/// and final reads.
-fn clients_of(schedule: &Schedule) -> Vec<Client> {
-    let count = schedule.ops.iter().map(|op| op.client as usize + 1).max().unwrap_or(0);
-    let mut ops = vec![Vec::new(); count + 1];
-    for (index, op) in schedule.ops.iter().enumerate() {
-        ops[op.client as usize].push(index as u32);
-    }
-    for indexes in &mut ops {
-        indexes.sort_by_key(|index| schedule.ops[*index as usize].number);
-    }
-    ops.into_iter().enumerate().map(|(process, ops)| Client::new(ops, process as u64)).collect()
 }
 
 #[cfg(test)]

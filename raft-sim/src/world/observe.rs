@@ -19,7 +19,7 @@ use crate::{
     digest::{Digest, hex},
     explain::evidence::{self, Evidence, Obstacles},
     oracle::{Broken, Check, Observation, Oracles, Rule, Violation, coverage::Point},
-    outcome::Line,
+    outcome::{Line, Verdict},
     process::{Changed, NodeView},
     units::Ns,
 };
@@ -342,5 +342,23 @@ impl Watch {
             evidence::append(&mut last.rest, &Evidence::Violation(subject.clone()));
         }
         trace
+    }
+
+    /// Removes the violation, if there is one, and returns the verdict of the run. `excuse` is the
+    /// reason why the cluster did not have to recover. `cut_off_at` is the limit on events, if the run
+    /// did not reach its end.
+    pub(crate) fn take_verdict(
+        &mut self,
+        excuse: Option<String>,
+        cut_off_at: Option<u64>,
+    ) -> Verdict {
+        match (self.violation.take(), excuse, cut_off_at) {
+            (Some(violation), ..) => Verdict::Violation(violation),
+            (None, Some(why), _) => Verdict::Excused(why),
+            (None, None, Some(events_max)) => {
+                Verdict::Inconclusive(format!("the run did not end within {events_max} events"))
+            }
+            (None, None, None) => Verdict::Clean,
+        }
     }
 }

@@ -4,25 +4,18 @@ use super::World;
 use crate::{
     process::{MessageKind, MessageLabel},
     units::Ns,
-    world::net::wide::{ENTRY_BYTES, HEADER_BYTES},
+    world::net::wide::ENTRY_BYTES,
 };
 
 /// The number of round trips that a phase may need in addition to one per entry and three per key.
 const ROUND_TRIPS_PER_PHASE: u64 = 60;
 
 impl World<'_> {
-    /// Returns the delay that regions add to `bytes` of payload from node `from` to node `to`, or
-    /// `None` if the link drops the message.
-    pub(super) fn wide_delay(&mut self, from: usize, to: u8, bytes: u64) -> Option<Ns> {
-        let Some(wide) = &mut self.wide else { return Some(0) };
-        wide.send(from, to.into(), bytes.saturating_add(HEADER_BYTES), self.watch.now)
-    }
-
     /// Estimates the payload of a message from node `n`. The simulator does not encode messages, so
     /// every entry counts with the mean size of a command.
     pub(super) fn payload_bytes(&self, n: usize, label: &MessageLabel) -> u64 {
         match label.kind {
-            _ if self.wide.is_none() => 0,
+            _ if !self.net.has_regions() => 0,
             MessageKind::APPEND => {
                 let entries = label.last.0.saturating_sub(label.first.0).saturating_add(1);
                 entries.saturating_mul(self.entry_bytes())
@@ -39,7 +32,7 @@ impl World<'_> {
     /// Returns the time that regions add to the deadline of a phase after healing. At worst, a
     /// member catches up by one entry per round trip, and a read takes three round trips.
     pub(super) fn wide_allowance(&self) -> Ns {
-        if self.wide.is_none() {
+        if !self.net.has_regions() {
             return 0;
         }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use raft_core::{NodeId, Role, Term};
 
-use super::{World, phases::Stage};
+use super::{World, node::hosts::Hosts, observe::Watch};
 use crate::units::Ns;
 
 /// The record of one run.
@@ -77,6 +77,69 @@ impl Timeline {
         self.window.start = self.window.start.max(now + 1);
         self.counts.0 = self.counts.1;
     }
+
+    fn record_leader(&mut self, hosts: &Hosts, leader: Option<usize>, now: Ns) {
+        let previous = core::mem::replace(&mut self.leader, leader);
+
+        match (previous, leader) {
+            (Some(old), None) => {
+                let follows_crash = hosts[old].process.is_none();
+                self.outages.push(Outage { start: now, end: None, follows_crash });
+            }
+            (None, Some(_)) => {
+                if let Some(outage) = self.outages.last_mut() {
+                    outage.end = Some(now);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn record_counts(&mut self, hosts: &Hosts, messages: u64, watch: &Watch) {
+        let (first, last) = &mut self.counts;
+        if watch.now < self.window.end {
+            let commits = hosts.iter().map(|host| host.view.commit.0);
+            last.messages = messages;
+            last.entries = commits.fold(last.entries, u64::max);
+            last.leaders = watch.oracles.terms();
+
+            for host in hosts {
+                if matches!(host.view.role, Role::Candidate | Role::Leader) {
+                    let earlier = self.campaigns.insert(host.id, host.view.term);
+                    if earlier != Some(host.view.term) {
+                        last.elections += 1;
+                    }
+                }
+            }
+        }
+
+        if watch.now < self.window.start {
+            *first = *last;
+        }
+    }
+
+    /// Records that `client`, one of `clients`, starts an operation at `now`.
+    pub(super) fn record_call(&mut self, client: usize, clients: usize, is_read: bool, now: Ns) {
+        self.clients.resize_with(clients, Vec::new);
+        self.clients[client].push(ClientCall { is_read, start: now, end: None, has_result: false });
+    }
+
+    /// Records that `client` gets the result of its operation at `now`, or gives up. `is_last`
+    /// specifies whether the client has no further operation.
+    pub(super) fn record_return(
+        &mut self,
+        client: usize,
+        has_result: bool,
+        is_last: bool,
+        now: Ns,
+    ) {
+        let Some(call) = self.clients.get_mut(client).and_then(|calls| calls.last_mut()) else {
+            return;
+        };
+        call.end = Some(now);
+        call.has_result = has_result;
+        self.has_idle_client |= is_last && now < self.window.end;
+    }
 }
 
 impl World<'_> {
@@ -85,55 +148,14 @@ impl World<'_> {
         let Some(timeline) = self.timeline.take() else { return };
         if !timeline.is_closed {
             timeline.end = self.watch.now;
-            timeline.is_closed = self.stage != Stage::Chaos || self.watch.now >= self.heals_at();
+            timeline.is_closed = !self.phases.in_chaos() || self.watch.now >= self.heals_at();
         }
         if !timeline.is_closed {
-            self.record_leader(timeline);
-            self.record_counts(timeline);
+            let leader = (0..self.hosts.len()).find(|n| self.leads_a_quorum(*n));
+            timeline.record_leader(&self.hosts, leader, self.watch.now);
+            timeline.record_counts(&self.hosts, self.net.sent(), &self.watch);
         }
         self.timeline = Some(timeline);
-    }
-
-    fn record_leader(&self, timeline: &mut Timeline) {
-        let now = self.watch.now;
-        let leader = (0..self.hosts.len()).find(|n| self.leads_a_quorum(*n));
-        let previous = core::mem::replace(&mut timeline.leader, leader);
-
-        match (previous, leader) {
-            (Some(old), None) => {
-                let follows_crash = self.hosts[old].process.is_none();
-                timeline.outages.push(Outage { start: now, end: None, follows_crash });
-            }
-            (None, Some(_)) => {
-                if let Some(outage) = timeline.outages.last_mut() {
-                    outage.end = Some(now);
-                }
-            }
-            _ => {}
-        }
-    }
-
-    fn record_counts(&self, timeline: &mut Timeline) {
-        let (first, last) = &mut timeline.counts;
-        if self.watch.now < timeline.window.end {
-            let commits = self.hosts.iter().map(|host| host.view.commit.0);
-            last.messages = self.net.sent;
-            last.entries = commits.fold(last.entries, u64::max);
-            last.leaders = self.watch.oracles.terms();
-
-            for host in &self.hosts {
-                if matches!(host.view.role, Role::Candidate | Role::Leader) {
-                    let earlier = timeline.campaigns.insert(host.id, host.view.term);
-                    if earlier != Some(host.view.term) {
-                        last.elections += 1;
-                    }
-                }
-            }
-        }
-
-        if self.watch.now < timeline.window.start {
-            *first = *last;
-        }
     }
 
     /// Returns whether node `n` is a running leader that a quorum of running voters can follow. A
@@ -143,7 +165,7 @@ impl World<'_> {
         let now = self.watch.now;
         let runs = |at: usize| self.hosts[at].process.is_some() && self.paused_until(at).is_none();
         let carries = |from, to| {
-            from == to || self.net.links.carries(from, to, now) && !self.script.is_cut(from, to)
+            from == to || self.net.links().carries(from, to, now) && !self.script.is_cut(from, to)
         };
         let follows = |at: &usize| {
             runs(*at)
@@ -152,32 +174,23 @@ impl World<'_> {
                 && carries(*at, n)
         };
         let majority = |half: &[NodeId]| {
-            half.iter().filter_map(|id| self.node_at(id.0)).filter(follows).count() * 2 > half.len()
+            half.iter().filter_map(|id| self.hosts.at(id.0)).filter(follows).count() * 2
+                > half.len()
         };
 
         view.role == Role::Leader
             && runs(n)
-            && majority(if view.voters.is_empty() { &self.voters } else { &view.voters })
+            && majority(self.hosts.voters_in(view))
             && (view.outgoing.is_empty() || majority(&view.outgoing))
-    }
-
-    /// Records that `client` starts an operation.
-    pub(super) fn record_call(&mut self, client: usize, is_read: bool) {
-        let (Some(timeline), Stage::Chaos) = (&mut self.timeline, self.stage) else { return };
-        timeline.clients.resize_with(self.clients.len(), Vec::new);
-        let call = ClientCall { is_read, start: self.watch.now, end: None, has_result: false };
-        timeline.clients[client].push(call);
     }
 
     /// Records that `client` gets the result of its operation, or gives up.
     pub(super) fn record_return(&mut self, client: usize, has_result: bool) {
-        let (Some(timeline), Stage::Chaos) = (&mut self.timeline, self.stage) else { return };
-        if let Some(call) = timeline.clients.get_mut(client).and_then(|calls| calls.last_mut()) {
-            call.end = Some(self.watch.now);
-            call.has_result = has_result;
-
-            let is_last = self.clients[client].ops_started >= self.clients[client].ops.len();
-            timeline.has_idle_client |= is_last && self.watch.now < timeline.window.end;
+        if self.phases.in_chaos()
+            && let Some(timeline) = &mut self.timeline
+        {
+            let is_last = self.clients.has_started_all(client);
+            timeline.record_return(client, has_result, is_last, self.watch.now);
         }
     }
 }

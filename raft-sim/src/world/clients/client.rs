@@ -35,34 +35,34 @@ pub(crate) struct PendingOperation {
 
 /// The state of one simulated client.
 #[derive(Clone, Debug)]
-pub(crate) struct Client {
+pub(super) struct Client {
     /// The client's operations, as indexes into the schedule's operations, in execution order.
-    pub(crate) ops: Vec<u32>,
+    pub(super) ops: Vec<u32>,
     /// The number of scheduled operations that the client has started.
-    pub(crate) ops_started: usize,
+    pub(super) ops_started: usize,
     /// Operations that were added during the run. They are executed before the scheduled ones.
-    pub(crate) extra: VecDeque<Call>,
+    pub(super) extra: VecDeque<Call>,
     /// The client's process id in the history, which changes after each unknown outcome.
-    pub(crate) process: u64,
+    pub(super) process: u64,
     /// The number of attempts so far, which also identifies the attempt in flight.
-    pub(crate) attempt: u64,
+    pub(super) attempt: u64,
     /// The host index of the node that the client tries next, usually the presumed leader.
-    pub(crate) hint: Option<u8>,
+    pub(super) hint: Option<u8>,
     /// The round-robin counter that selects a node when there is no leader hint.
-    pub(crate) turn: u64,
+    pub(super) turn: u64,
     /// The current backoff before the next attempt.
-    pub(crate) backoff_ns: Ns,
+    pub(super) backoff_ns: Ns,
     /// The highest log index that the client has seen in a response. An unsafe recovery lowers it to
     /// the end of the recovered log.
-    pub(crate) seen: LogIndex,
+    pub(super) seen: LogIndex,
     /// The operation in progress, if any.
-    pub(crate) pending: Option<PendingOperation>,
+    pub(super) pending: Option<PendingOperation>,
     /// Whether the client is in the think time before its next operation.
-    pub(crate) thinking: bool,
+    pub(super) thinking: bool,
 }
 
 impl Client {
-    pub(crate) fn new(ops: Vec<u32>, process: u64) -> Self {
+    pub(super) fn new(ops: Vec<u32>, process: u64) -> Self {
         Self {
             ops,
             ops_started: 0,
@@ -79,7 +79,7 @@ impl Client {
     }
 
     /// Returns whether the client has completed all of its operations.
-    pub(crate) fn finished(&self) -> bool {
+    pub(super) fn finished(&self) -> bool {
         self.pending.is_none() && self.extra.is_empty() && self.ops_started >= self.ops.len()
     }
 
@@ -88,7 +88,7 @@ impl Client {
     ///
     /// # Panics
     /// Panics if `targets` is empty.
-    pub(crate) fn choose(&mut self, targets: &[u8]) -> u8 {
+    pub(super) fn choose(&mut self, targets: &[u8]) -> u8 {
         if let Some(hint) = self.hint.take()
             && targets.contains(&hint)
         {
@@ -100,7 +100,7 @@ impl Client {
     }
 
     /// Doubles the backoff, up to half of `timeout`, and returns it.
-    pub(crate) fn back_off(&mut self, timeout: Ns) -> Ns {
+    pub(super) fn back_off(&mut self, timeout: Ns) -> Ns {
         let shortest = (timeout / 64).max(1);
         self.backoff_ns = (self.backoff_ns * 2).clamp(shortest, timeout / 2 + 1);
         self.backoff_ns

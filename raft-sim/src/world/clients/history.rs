@@ -14,6 +14,9 @@ use crate::workload::{
     terms::Terms,
 };
 
+/// At most one in this many operations should have an unknown outcome.
+const UNKNOWN_SHARE: u64 = 5;
+
 /// A client request in flight to a node.
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
@@ -82,6 +85,8 @@ pub(crate) struct History {
     /// The operations that are excluded from the linearizability check: those that definitely had
     /// no effect, and local reads.
     excluded: Vec<u64>,
+    /// The number of operations that their clients have abandoned with an unknown outcome.
+    unknown: u64,
     /// The counter that orders invocations and completions.
     now: u64,
     /// The client history from before the cluster was forcibly recovered from the loss of a
@@ -214,6 +219,27 @@ impl History {
         if let Some(operation) = self.operations.get_mut(op as usize) {
             operation.index.get_or_insert(index.0);
         }
+    }
+
+    /// Counts an operation that its client has abandoned with an unknown outcome.
+    pub(crate) const fn count_unknown(&mut self) {
+        self.unknown += 1;
+    }
+
+    /// Returns the number of operations that have been abandoned with an unknown outcome.
+    pub(crate) const fn unknown(&self) -> u64 {
+        self.unknown
+    }
+
+    /// Returns whether the share of operations with an unknown outcome is too high, in which case
+    /// clients keep working after the faults have healed.
+    pub(crate) fn has_too_many_unknown(&self) -> bool {
+        self.unknown * UNKNOWN_SHARE > self.len()
+    }
+
+    /// Returns whether the share of unknown outcomes would still be acceptable with one more.
+    pub(crate) fn allows_another_unknown(&self) -> bool {
+        (self.unknown + 1) * UNKNOWN_SHARE <= self.len()
     }
 }
 

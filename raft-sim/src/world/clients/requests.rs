@@ -3,7 +3,6 @@
 //! These messages are subject to network faults, but model a connection: most lost messages are
 //! retransmitted and only arrive late. Unknown outcomes therefore stay the exception.
 
-use raft_core::NodeId;
 use raft_json::json;
 
 use crate::{
@@ -13,7 +12,7 @@ use crate::{
     schedule::MessageId,
     units::Ns,
     workload::{
-        kv::{Call, Command, Reply},
+        kv::{Call, Reply},
         reads::{ReadHow, Wanted},
         terms::Terms,
     },
@@ -21,9 +20,9 @@ use crate::{
         Event, World,
         clients::{
             client::PendingOperation,
-            history::{ClientResult, History, Request, RequestBody, Response},
+            history::{ClientResult, Request, RequestBody, Response},
+            pool::AfterTimeout,
         },
-        net::wide::HEADER_BYTES,
         node::host::ClientRequest,
         phases::Stage,
         queue::Class,
@@ -40,36 +39,10 @@ const RESPONSE: MessageKind = MessageKind(201);
 const LOST_ONE_IN: u64 = 8;
 /// The key domain of the random choice whether a dropped client message is lost permanently.
 const CHOOSE_LOST: u64 = 0x11;
-/// The key domain of the random choice whether a client repeats a write whose outcome is unknown.
-const CHOOSE_REPEAT: u64 = 0x12;
-/// At most one in this many operations should have an unknown outcome.
-const UNKNOWN_SHARE: u64 = 5;
-/// One in this many reads is sent to a random node instead of the presumed leader, unless the plan
-/// sets `reads_at_leader`.
-const ANY_NODE_ONE_IN: u64 = 4;
-/// The key domain of the random choice whether a read is sent to a random node.
-const CHOOSE_ANY_NODE: u64 = 0x14;
-/// The key domain of the random choice of the node that receives such a read.
-const CHOOSE_TARGET: u64 = 0x15;
-/// The maximum number of consecutive timeouts for which a client waits before it gives up on a
-/// write.
-const TIMEOUTS_MAX: u32 = 16;
-/// A multiplier that spreads operation numbers over padding sizes (Knuth's multiplicative hash).
-const PADDING_SPREAD: u64 = 2_654_435_761;
-/// While faults last, a client repeats this many of ten writes whose outcome is unknown.
-const REPEATS_IN_TEN: u64 = 3;
-/// The bit that distinguishes the value of a repeated write from the values of the workload.
-const REPEATED_VALUE: u64 = 1 << 63;
 /// The [`Event::code`] of a response, which marks the response in the run digest.
 const RESPONSE_CODE: u64 = 14;
 
 impl World<'_> {
-    /// Returns the index of the simulator's own client, which issues probe writes and the final
-    /// reads.
-    pub(crate) fn probe_client(&self) -> usize {
-        self.clients.len() - 1
-    }
-
     pub(super) fn timeout_of(&self, client: usize) -> Ns {
         let election = self.schedule.plan.knobs.election_ns;
         let timeout = match self.schedule.plan.work.timeout_ns {
@@ -77,13 +50,13 @@ impl World<'_> {
             timeout => timeout,
         };
 
-        if self.stage == Stage::Chaos {
+        if self.phases.in_chaos() {
             return timeout.max(1);
         }
 
         // The layer's clients retry by themselves, so a further retry would only add to the load.
         let timeout_min = self.session_allowance().max(1);
-        if client == self.probe_client() {
+        if client == self.clients.probe() {
             let slow = self.strict.write_ns.saturating_mul(6);
             return timeout.min(election.saturating_mul(2)).max(slow).max(timeout_min);
         }
@@ -93,36 +66,18 @@ impl World<'_> {
     /// Schedules `client` to continue after `pause`.
     pub(crate) fn wake_after(&mut self, client: usize, pause: Ns) {
         let at = self.watch.now.saturating_add(pause);
-        let attempt = self.clients[client].attempt;
+        let attempt = self.clients.attempt(client);
         let event = Event::ClientWakes { client: client as u32, attempt };
         self.push(at, Class::Client, client as u64, attempt, event);
     }
 
-    /// Makes every scheduled client that is thinking or backing off continue immediately, with node
-    /// `n` as its target.
-    pub(crate) fn rush(&mut self, n: usize) {
-        for client in 0..self.probe_client() {
-            let state = &mut self.clients[client];
-            if state.pending.as_ref().map_or(state.thinking, |pending| !pending.waiting) {
-                state.hint = Some(n as u8);
-                self.wake_after(client, 0);
-            }
-        }
-    }
-
     /// Wakes a client, which retries its current operation or starts its next one.
     pub(crate) fn on_client_wakes(&mut self, client: usize, attempt: u64) {
-        if self.manual.is_active {
-            return;
-        }
-        let state = &mut self.clients[client];
-        if state.attempt != attempt || state.pending.as_ref().is_some_and(|pending| pending.waiting)
-        {
+        if self.manual.is_active() || !self.clients.wake(client, attempt) {
             return;
         }
 
-        state.thinking = false;
-        if state.pending.is_none() && !self.begin_operation(client) {
+        if self.clients.pending(client).is_none() && !self.begin_operation(client) {
             return;
         }
         self.send_attempt(client);
@@ -130,112 +85,68 @@ impl World<'_> {
 
     /// Starts the next operation of `client`. Returns `false` if it has none, or may not start one.
     fn begin_operation(&mut self, client: usize) -> bool {
-        let keeps_working = self.stage == Stage::Drain && self.needs_more_operations();
-        let state = &mut self.clients[client];
-        let (call, how, with) = if let Some(call) = state.extra.pop_front() {
-            (call, ReadHow::default(), Terms::default())
-        } else {
-            let Some(&index) = state.ops.get(state.ops_started) else { return false };
-            let late = self.stage > Stage::Chaos;
-            if late && !keeps_working {
-                return false;
-            }
-            state.ops_started += 1;
-            let op = &self.schedule.ops[index as usize];
-            (op.call.clone(), op.how, op.with)
+        let keeps_working =
+            self.phases.stage() == Stage::Drain && self.drain.needs_more_operations(&self.history);
+        let follows_schedule = self.phases.in_chaos() || keeps_working;
+        let Some((call, how, with)) =
+            self.clients.next_operation(client, &self.schedule.ops, follows_schedule)
+        else {
+            return false;
         };
 
-        self.record_call(client, call.is_read());
+        if self.phases.in_chaos()
+            && let Some(timeline) = &mut self.timeline
+        {
+            timeline.record_call(client, self.clients.count(), call.is_read(), self.watch.now);
+        }
         self.invoke(client, call, how, with);
         true
     }
 
     /// Makes `call` the pending operation of `client`, and records it in the history.
     pub(crate) fn invoke(&mut self, client: usize, call: Call, how: ReadHow, with: Terms) {
-        let is_probe = client == self.probe_client();
-        let state = &mut self.clients[client];
+        let is_probe = client == self.clients.probe();
         let read = call.is_read();
-        let op = self.history.invoke(state.process, call.clone());
-        self.watch.record_evidence(|| [Evidence::Call { op, call: call.clone(), is_probe }]);
+        let op = self.clients.invoke(client, call.clone(), how, with, &mut self.history);
 
-        state.pending =
-            Some(PendingOperation { op, call, waiting: false, timeouts: 0, how, with, tries: 0 });
+        self.watch.record_evidence(|| [Evidence::Call { op, call, is_probe }]);
         self.watch.note(|| format!("client {client} begins operation {op}"));
         self.watch.see(Observation::OpInvoked { op, read });
     }
 
-    /// Starts a new attempt of the client's pending operation, and returns the node to send it to.
-    fn choose_target(&mut self, client: usize) -> Option<u8> {
-        let targets = &self.targets;
-        let state = &mut self.clients[client];
-        state.attempt += 1;
-        let mut node = state.choose(targets);
-
-        let pending = state.pending.as_ref()?;
-        let how = pending.how.after(pending.tries);
-        if pending.call.is_read() {
-            // Send some reads to a random node, because only a client that has not followed the new
-            // leader can expose stale reads at a deposed leader.
-            let id = attempt_key(client, state.attempt);
-            let picks_any_node = !self.schedule.plan.reads_at_leader
-                && self.fates.choose(CHOOSE_ANY_NODE, id, ANY_NODE_ONE_IN) == 0;
-            if how.anywhere || picks_any_node {
-                // In runs with the stricter checks enabled, fall back to the previous target if the
-                // random node has no leader hint.
-                state.hint = self.strict.on.then_some(node);
-                node = targets[self.fates.choose(CHOOSE_TARGET, id, targets.len() as u64) as usize];
-            }
-        }
-        Some(node)
-    }
-
     fn send_attempt(&mut self, client: usize) {
-        let Some(node) = self.choose_target(client) else { return };
-        let Some(request) = self.attempt_at(client, node) else { return };
+        let plan = &self.schedule.plan;
+        let Some(node) = self.clients.choose_target(client, &self.fates, plan, &self.strict) else {
+            return;
+        };
+        let Some(request) = self.clients.attempt_at(client, node, plan.work.padding) else {
+            return;
+        };
         let attempt = request.attempt;
         let timeout = self.timeout_of(client);
 
         let to = self.hosts[usize::from(node)].id.0;
         let id = client_message(CLIENT_IDS + client as u64, to, REQUEST, attempt);
         if let Some(delay) = self.client_delay(&id, timeout) {
-            let bytes = HEADER_BYTES + self.entry_bytes();
-            let wide =
-                self.wide.as_ref().map_or(0, |wide| wide.request(client, node.into(), bytes));
+            let wide = self.net.request_delay(client, node.into(), self.entry_bytes());
             let at = self.watch.now.saturating_add(delay).saturating_add(wide);
             self.push(at, Class::Network, id.from, attempt, Event::Request(Box::new(request)));
         }
 
+        self.schedule_timeout(client, timeout);
+    }
+
+    /// Makes the current attempt of `client` time out after `timeout`.
+    pub(super) fn schedule_timeout(&mut self, client: usize, timeout: Ns) {
         let at = self.watch.now.saturating_add(timeout);
+        let attempt = self.clients.attempt(client);
         let event = Event::ClientTimeout { client: client as u32, attempt };
         self.push(at, Class::Client, client as u64, attempt, event);
     }
 
-    /// Marks the client's current attempt as in flight, and returns its request to `node`.
-    pub(super) fn attempt_at(&mut self, client: usize, node: u8) -> Option<Request> {
-        let padding = self.schedule.plan.work.padding;
-        let state = &mut self.clients[client];
-        let pending = state.pending.as_mut()?;
-        let how = pending.how.after(pending.tries);
-        pending.waiting = true;
-        pending.timeouts = 0;
-
-        let op = pending.op;
-        let with = pending.with.after(pending.tries);
-        let body = if pending.call.is_read() {
-            RequestBody::Read(pending.call.key(), how, how.wanted(state.seen))
-        } else {
-            // Derive the padding size from the operation number, so that no random choice is
-            // needed.
-            let size = if padding == 0 { 0 } else { op * PADDING_SPREAD % u64::from(padding) };
-            let command = Command { op, call: pending.call.clone() };
-            RequestBody::Write(command.encode(u16::try_from(size).unwrap_or(u16::MAX)))
-        };
-        Some(Request { client: client as u32, attempt: state.attempt, op, node, body, with })
-    }
-
     /// Returns the delay of a client message, or `None` if the message is lost permanently.
     fn client_delay(&mut self, id: &MessageId, timeout: Ns) -> Option<Ns> {
-        if self.manual.is_active {
+        if self.manual.is_active() {
             return Some(0);
         }
 
@@ -244,7 +155,7 @@ impl World<'_> {
             return Some(fate.delay_ns);
         }
 
-        self.count_axes(fate.axes);
+        self.faults.count_each(fate.axes);
         let key = (id.from << 32) ^ (id.to << 20) ^ id.nth;
         if self.fates.choose(CHOOSE_LOST, key, LOST_ONE_IN) == 0 {
             return None;
@@ -268,7 +179,7 @@ impl World<'_> {
         let pending = ClientRequest { client, attempt, op, key, how, least: wanted.least, at };
 
         let host = &self.hosts[n];
-        if host.process.is_none() || self.is_abandoned(n) {
+        if host.process.is_none() || self.recovery.is_abandoned(n) {
             // The node is unavailable, so the connection is refused and the request definitely had
             // no effect.
             self.respond(n, pending, ClientResult::Refused(None));
@@ -319,7 +230,7 @@ impl World<'_> {
         let from = self.hosts[n].id.0;
         let id = client_message(from, CLIENT_IDS + client as u64, RESPONSE, request.attempt);
         let Some(delay) = self.client_delay(&id, timeout) else { return };
-        let wide = self.wide.as_ref().map_or(0, |wide| wide.response(n, client));
+        let wide = self.net.response_delay(n, client);
         let at = self.watch.now.saturating_add(delay).saturating_add(wide);
 
         let ClientRequest { client, attempt, op, .. } = request;
@@ -339,19 +250,16 @@ impl World<'_> {
     /// attempt.
     pub(crate) fn on_response(&mut self, response: Response) {
         let client = response.client as usize;
-        let state = &mut self.clients[client];
-        let Some(pending) = &mut state.pending else { return };
-        if pending.op != response.op || state.attempt != response.attempt || !pending.waiting {
+        let op = response.op;
+        if !self.clients.awaits(&response) {
             return;
         }
 
-        self.watch.digest.word((response.op << 8) | RESPONSE_CODE);
-        let op = pending.op;
+        self.watch.digest.word((op << 8) | RESPONSE_CODE);
         let local = matches!(response.result, ClientResult::Local(..));
         match response.result {
             ClientResult::Done(reply, index) | ClientResult::Local(reply, index) => {
-                let read = pending.call.is_read();
-                state.seen = state.seen.max(index);
+                let read = self.history.is_read(op);
                 let failed = matches!(reply, Reply::Swapped { ok: false });
                 digest_reply(&mut self.watch.digest, &reply, index.0);
                 self.watch.note(|| format!("operation {op} returns at {index}: {reply:?}"));
@@ -365,27 +273,18 @@ impl World<'_> {
                     self.watch.see(Observation::CasFailed { op });
                 }
 
-                let state = &mut self.clients[client];
-                state.hint = Some(response.node);
-                state.backoff_ns = 0;
+                self.clients.on_result(client, response.node, index);
                 self.record_return(client, true);
                 self.finish_operation(client);
             }
             ClientResult::Refused(hint) => {
-                pending.waiting = false;
-                pending.tries = pending.tries.saturating_add(1);
-                let other = |node: &u8| *node != response.node;
-                state.hint = hint.filter(other).or(state.hint.filter(other));
+                self.clients.on_rejection(client, response.node, hint);
                 self.retry(client);
             }
             ClientResult::Superseded => {
                 // The write definitely had no effect, so remove it from the history and repeat it
                 // as a new operation.
-                let call = pending.call.clone();
-                state.pending = None;
-                self.watch.note(|| format!("operation {op} refused for certain"));
-                self.history.exclude(op);
-                self.watch.see(Observation::OpRefused { op });
+                let Some(call) = self.withdraw(client) else { return };
                 self.invoke(client, call, ReadHow::default(), Terms::default());
                 self.retry(client);
             }
@@ -393,127 +292,68 @@ impl World<'_> {
         }
     }
 
+    /// Ends the operation of `client`, which definitely had no effect, and removes it from the history.
+    /// Returns its request, if the client had an operation.
+    pub(crate) fn withdraw(&mut self, client: usize) -> Option<Call> {
+        let PendingOperation { op, call, .. } = self.clients.withdraw(client)?;
+        self.watch.note(|| format!("operation {op} refused for certain"));
+        self.history.exclude(op);
+        self.watch.see(Observation::OpRefused { op });
+        Some(call)
+    }
+
     fn retry(&mut self, client: usize) {
         let mut timeout = self.timeout_of(client);
-        if self.stage > Stage::Chaos {
+        if !self.phases.in_chaos() {
             timeout = timeout.min(self.schedule.plan.knobs.election_ns);
         }
-        let pause = self.clients[client].back_off(timeout);
+        let pause = self.clients.back_off(client, timeout);
         self.wake_after(client, pause);
     }
 
     /// Handles the timeout of a client's attempt. A read is retried. A write is abandoned as
-    /// unknown, but gets up to [`TIMEOUTS_MAX`] timeouts while faults last and too many outcomes
+    /// unknown, but gets several timeouts while faults last and too many outcomes
     /// are unknown already.
     pub(crate) fn on_client_timeout(&mut self, client: usize, attempt: u64) {
-        let state = &mut self.clients[client];
-        let Some(pending) = &mut state.pending else { return };
-        if state.attempt != attempt || !pending.waiting {
-            return;
+        let extends_writes = self.phases.in_chaos() && !self.history.allows_another_unknown();
+        match self.clients.time_out(client, attempt, extends_writes) {
+            Some(AfterTimeout::Retry) => self.retry(client),
+            Some(AfterTimeout::GiveUp) => self.give_up(client),
+            Some(AfterTimeout::Wait) => self.schedule_timeout(client, self.timeout_of(client)),
+            None => {}
         }
-
-        if pending.call.is_read() {
-            // Retrying a read is safe: it has no effect, and its interval in the history only
-            // grows.
-            pending.waiting = false;
-            pending.tries = pending.tries.saturating_add(1);
-            state.hint = None;
-            self.retry(client);
-            return;
-        }
-
-        pending.timeouts += 1;
-        let is_within_share = (self.unknown_ops + 1) * UNKNOWN_SHARE <= self.history.len();
-        if is_within_share || self.stage > Stage::Chaos || pending.timeouts >= TIMEOUTS_MAX {
-            self.give_up(client);
-            return;
-        }
-
-        let at = self.watch.now.saturating_add(self.timeout_of(client));
-        let event = Event::ClientTimeout { client: client as u32, attempt };
-        self.push(at, Class::Client, client as u64, attempt, event);
     }
 
     /// Abandons the client's current operation with an unknown outcome. The operation stays pending
     /// in the history, and the client gets a new process id.
     pub(crate) fn give_up(&mut self, client: usize) {
-        let state = &mut self.clients[client];
-        let Some(pending) = state.pending.take() else { return };
-        let op = pending.op;
-        self.unknown_ops += 1;
-        state.process = self.next_process;
-        self.next_process += 1;
-        state.hint = None;
+        let in_chaos = self.phases.in_chaos();
+        let Some(op) = self.clients.abandon(client, &mut self.history, &self.fates, in_chaos)
+        else {
+            return;
+        };
 
         self.watch.note(|| format!("operation {op} stays unknown"));
         self.watch.see(Observation::OpUnknown { op });
         self.record_return(client, false);
-
-        let is_probe = client == self.probe_client();
-        let id = attempt_key(client, self.clients[client].attempt);
-        let repeats = is_probe
-            || (self.stage == Stage::Chaos
-                && self.fates.choose(CHOOSE_REPEAT, id, 10) < REPEATS_IN_TEN);
-        if repeats {
-            let call = self.repeated(pending.call);
-            self.clients[client].extra.push_front(call);
-        }
         self.finish_operation(client);
-    }
-
-    /// Returns a copy of `call` with a fresh value, because each write in the history must write a
-    /// unique value.
-    fn repeated(&self, call: Call) -> Call {
-        let token = REPEATED_VALUE | self.history.len();
-        match call {
-            Call::Put { key, .. } => Call::Put { key, value: token },
-            Call::Append { key, .. } => Call::Append { key, value: token },
-            Call::Cas { key, old, .. } => Call::Cas { key, old, new: token },
-            Call::Get { .. } | Call::Delete { .. } => call,
-        }
     }
 
     /// Completes the client's current operation and schedules its next one.
     fn finish_operation(&mut self, client: usize) {
-        let is_probe = client == self.probe_client();
-        let state = &mut self.clients[client];
-        state.pending = None;
-        self.goal_check_due = true;
-
-        if !state.extra.is_empty() {
-            let pause = if is_probe { 0 } else { state.backoff_ns };
-            self.wake_after(client, pause);
-            return;
+        self.phases.request_goal_check();
+        match self.clients.finish_operation(client) {
+            Some(pause) => self.wake_after(client, pause),
+            None => self.schedule_next_operation(client),
         }
-        self.schedule_next_operation(client);
     }
 
     /// Schedules the client's next scheduled operation, if any, after its think time.
     pub(crate) fn schedule_next_operation(&mut self, client: usize) {
-        let state = &mut self.clients[client];
-        let Some(&index) = state.ops.get(state.ops_started) else { return };
-        state.thinking = true;
-        let rushed = self.watch.now < self.triggers.rush_until;
-        let pause = if rushed { 0 } else { self.schedule.ops[index as usize].think_ns };
-        self.wake_after(client, pause);
+        if let Some(pause) = self.clients.think(client, &self.schedule.ops, self.watch.now) {
+            self.wake_after(client, pause);
+        }
     }
-
-    /// Returns the host index of `node`, or `None` if no host has that id.
-    pub(crate) fn host_index(&self, node: NodeId) -> Option<u8> {
-        let at = usize::try_from(node.0.checked_sub(1)?).ok()?;
-        (at < self.hosts.len()).then_some(at as u8)
-    }
-}
-
-/// Returns whether the share of operations with an unknown outcome is too high, in which case
-/// clients keep working after the faults have healed.
-pub(crate) fn has_too_many_unknown(unknown_ops: u64, history: &History) -> bool {
-    unknown_ops * UNKNOWN_SHARE > history.len()
-}
-
-/// Returns the key for the random choices that belong to one attempt of `client`.
-const fn attempt_key(client: usize, attempt: u64) -> u64 {
-    ((client as u64) << 32) | attempt
 }
 
 fn client_message(from: u64, to: u64, kind: MessageKind, attempt: u64) -> MessageId {

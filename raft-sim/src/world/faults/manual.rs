@@ -6,44 +6,18 @@
 
 use raft_core::Role;
 
-use super::steps::{Link, Recording, SendTime, SentMessages};
 use crate::{
     schedule::{Exception, Fault, Operation, Schedule},
     units::Ns,
-    world::{Event, World, phases::Stage, queue::Class},
+    world::{
+        Event, World,
+        faults::control::{Link, SendTime},
+    },
 };
 
 /// The most timers that one election timeout may fire. Some libraries count many short ticks, and a
 /// node that is not a voter never starts an election.
 const TICKS_MAX: usize = 128;
-
-/// The state of manual control in one run.
-#[derive(Debug, Default)]
-pub(crate) struct Control {
-    /// Whether only listed steps happen.
-    pub(crate) is_active: bool,
-    /// Whether control has been manual in this run, so that requests may have waited indefinitely.
-    pub(crate) was_used: bool,
-    /// For each node, the last deadline with which it asked to process its queued inputs.
-    immediate: Vec<Option<Ns>>,
-    /// The positions in the schedule's exceptions of the steps that have had an effect.
-    pub(super) applied: Vec<usize>,
-    /// For each node, the positions of the listed writes that have not been matched yet.
-    pub(super) writes: Vec<Vec<usize>>,
-    pub(super) sent_messages: SentMessages,
-    pub(super) recording: Option<Recording>,
-}
-
-impl Control {
-    pub(crate) fn new(nodes: usize) -> Self {
-        Self { immediate: vec![None; nodes], writes: vec![Vec::new(); nodes], ..Self::default() }
-    }
-
-    /// Returns the number of listed steps that have had an effect.
-    pub(crate) const fn applied(&self) -> u64 {
-        self.applied.len() as u64
-    }
-}
 
 impl World<'_> {
     /// Activates manual control if the schedule asks for it, and queues the schedule's steps.
@@ -54,40 +28,18 @@ impl World<'_> {
                 continue;
             }
 
-            let (time, class) = match *exception {
-                Exception::Manual {} => {
-                    self.manual.is_active = true;
-                    self.manual.was_used = true;
-                    self.manual.applied.push(at);
-                    continue;
-                }
-                Exception::Record => {
-                    self.manual.recording = Some(Recording::default());
-                    continue;
-                }
-                Exception::Write { node, .. } => {
-                    self.manual.writes[node as usize - 1].push(at);
-                    continue;
-                }
-                Exception::Timeout { at_ns, .. } | Exception::Tick { at_ns, .. } => {
-                    (at_ns, Class::Timer)
-                }
-                Exception::Deliver { at_ns, .. } | Exception::Request { at_ns, .. } => {
-                    (at_ns, Class::Network)
-                }
-                _ => continue,
-            };
-
-            // Equal tie-breakers make simultaneous steps run in the order of the list.
-            self.queue.push(time, class, 0, Event::Step { at: at as u32 });
+            if let Some((time, class)) = self.manual.register(at, exception) {
+                // Equal tie-breakers make simultaneous steps run in the order of the list.
+                self.queue.push(time, class, 0, Event::Step { at: at as u32 });
+            }
         }
     }
 
     /// Performs the step at index `at` of the schedule's exceptions. Returns whether it reached a
     /// process.
     pub(crate) fn on_step(&mut self, at: usize) -> bool {
-        let is_released = self.manual.was_used && !self.manual.is_active;
-        if self.stage != Stage::Chaos || is_released {
+        let is_released = self.manual.was_used() && !self.manual.is_active();
+        if !self.phases.in_chaos() || is_released {
             return false;
         }
 
@@ -107,25 +59,14 @@ impl World<'_> {
         };
 
         if applied {
-            self.manual.applied.push(at);
+            self.manual.on_applied(at);
         }
         applied
     }
 
-    /// Returns [`Exception::Manual`] and the steps that have had an effect, in their listed order.
-    pub(crate) fn applied_steps(&mut self) -> impl Iterator<Item = Exception> {
-        self.manual.applied.sort_unstable();
-        self.manual.applied.iter().map(|at| self.schedule.exceptions[*at].clone())
-    }
-
     /// Returns everything to chance, because the faults are healed or the run branches.
     pub(crate) fn end_manual_control(&mut self) {
-        if let Some(recording) = &mut self.manual.recording {
-            recording.healed_at = Some(self.watch.now);
-        }
-
-        if self.manual.is_active {
-            self.manual.is_active = false;
+        if self.manual.release(self.watch.now) {
             self.release_clients();
             for n in 0..self.hosts.len() {
                 self.arm_timer(n);
@@ -136,18 +77,15 @@ impl World<'_> {
     /// Remembers `deadline` of node `n` if it is a request to process queued inputs immediately,
     /// which is how a library that waits for its disk works through them. Returns whether it is one.
     pub(super) fn track_immediate_deadline(&mut self, n: usize, deadline: Ns) -> bool {
-        if self.kind.liberties.waits_for_disk
-            && deadline == self.hosts[n].clock.local(self.watch.now)
-        {
-            self.manual.immediate[n] = Some(deadline);
-        }
-        self.manual.immediate[n] == Some(deadline)
+        let is_now = self.kind.liberties.waits_for_disk
+            && deadline == self.hosts[n].clock.local(self.watch.now);
+        self.manual.track_immediate_deadline(n, deadline, is_now)
     }
 
     /// Returns whether the timer of node `n`, which is due at `deadline`, must not fire by itself.
     #[inline]
     pub(crate) fn withholds_timer(&mut self, n: usize, deadline: Ns) -> bool {
-        self.manual.is_active && !self.track_immediate_deadline(n, deadline)
+        self.manual.is_active() && !self.track_immediate_deadline(n, deadline)
     }
 
     /// Fires the next timer of node `n`. Returns whether the node was ticked.
@@ -165,7 +103,7 @@ impl World<'_> {
     fn fire_timeout(&mut self, n: usize) -> bool {
         let role = self.hosts[n].view.role;
         let term = self.hosts[n].view.term;
-        let sent = self.net.sent;
+        let sent = self.net.sent();
         if role == Role::Leader || !self.fire_tick(n) {
             return false;
         }
@@ -173,8 +111,10 @@ impl World<'_> {
         for _ in 1..TICKS_MAX {
             // A pre-candidate that starts again keeps its role and term. It sends its requests, or
             // waits for its disk with a new election timer.
-            let rearmed = self.time_to_deadline(n).is_some_and(|wait| wait >= self.election());
-            let restarted = role != Role::Follower && (self.net.sent > sent || rearmed);
+            let rearmed = self.hosts[n]
+                .time_to_deadline(self.watch.now)
+                .is_some_and(|wait| wait >= self.election());
+            let restarted = role != Role::Follower && (self.net.sent() > sent || rearmed);
             let view = &self.hosts[n].view;
             if view.role != role || view.term != term || restarted || !self.advance_to_deadline(n) {
                 break;
@@ -184,14 +124,9 @@ impl World<'_> {
         true
     }
 
-    fn time_to_deadline(&self, n: usize) -> Option<Ns> {
-        let host = &self.hosts[n];
-        Some(host.process.as_ref()?.deadline()?.saturating_sub(host.clock.local(self.watch.now)))
-    }
-
     /// Advances the clock of node `n` to its next deadline. Returns whether its timer can now fire.
     fn advance_to_deadline(&mut self, n: usize) -> bool {
-        let Some(wait) = self.time_to_deadline(n) else { return false };
+        let Some(wait) = self.hosts[n].time_to_deadline(self.watch.now) else { return false };
         // Leases are safe only if no clock jumps.
         let would_break_leases = wait > 0 && uses_leases(self.schedule);
         if self.paused_until(n).is_some() || would_break_leases {
@@ -199,7 +134,7 @@ impl World<'_> {
         }
 
         self.hosts[n].clock.advance(wait);
-        self.hosts[n].cancel_timer();
+        self.hosts[n].timer.cancel();
         true
     }
 }

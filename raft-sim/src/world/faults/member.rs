@@ -1,6 +1,6 @@
 //! Faults of a single member that report no error: a disk or state machine that hangs or breaks.
 
-use raft_core::{LogIndex, NodeId};
+use raft_core::LogIndex;
 
 use crate::{
     schedule::strike::{Demand, Hanging},
@@ -80,6 +80,29 @@ impl Condition {
         self.disk_hangs_until = 0;
         self.machine_hangs_until = 0;
     }
+
+    /// Makes `component` hang from `now` for `for_ns`, or indefinitely if that is 0.
+    pub(super) fn hang(&mut self, component: Hanging, now: Ns, for_ns: Ns) {
+        let duration = if for_ns == 0 { FOREVER } else { for_ns };
+        let hangs_until = match component {
+            Hanging::Disk => &mut self.disk_hangs_until,
+            Hanging::Machine => &mut self.machine_hangs_until,
+        };
+        *hangs_until = now.saturating_add(duration).max(*hangs_until);
+        self.total_hang = self.total_hang.saturating_add(duration);
+    }
+
+    /// Breaks the state machine on the command that it is about to execute, if a local fault is armed.
+    /// Returns whether it did.
+    pub(crate) const fn trigger_local_failure(&mut self) -> bool {
+        if !self.fails_next_command {
+            return false;
+        }
+
+        self.fails_next_command = false;
+        self.broken = true;
+        true
+    }
 }
 
 impl Host {
@@ -96,21 +119,6 @@ impl Host {
 }
 
 impl World<'_> {
-    /// Makes the disk or the state machine of node `n` hang for `for_ns`, or indefinitely if that
-    /// is 0. Returns whether the node is running.
-    pub(crate) fn hang(&mut self, n: usize, component: Hanging, for_ns: Ns) -> bool {
-        let until = if for_ns == 0 { FOREVER } else { self.watch.now.saturating_add(for_ns) };
-        let condition = &mut self.hosts[n].condition;
-        let hangs_until = match component {
-            Hanging::Disk => &mut condition.disk_hangs_until,
-            Hanging::Machine => &mut condition.machine_hangs_until,
-        };
-        *hangs_until = until.max(*hangs_until);
-        condition.total_hang =
-            condition.total_hang.saturating_add(if for_ns == 0 { FOREVER } else { for_ns });
-        self.hosts[n].process.is_some()
-    }
-
     /// Returns `event` if the `component` of node `n` is working. Otherwise postpones or drops
     /// the event and returns `None`.
     pub(crate) fn defer_if_hanging(
@@ -133,7 +141,7 @@ impl World<'_> {
         // postponed.
         if until < FOREVER {
             self.push(until, Class::Storage, n as u64, 0, event);
-        } else if self.in_chaos() && matches!(event, Event::Transfer { .. }) {
+        } else if self.phases.in_chaos() && matches!(event, Event::Transfer { .. }) {
             self.push(self.heals_at().saturating_add(1), Class::Storage, n as u64, 0, event);
         }
         None
@@ -143,7 +151,7 @@ impl World<'_> {
     /// it does.
     pub(crate) fn reads_hang_until(&self, n: usize) -> Option<Ns> {
         let until = self.hosts[n].condition.disk_hangs_until;
-        let hangs = until > self.watch.now && until < FOREVER && self.in_chaos();
+        let hangs = until > self.watch.now && until < FOREVER && self.phases.in_chaos();
         (hangs && self.strict.demands(Demand::Endurance)).then(|| until.min(self.heals_at()))
     }
 
@@ -154,19 +162,6 @@ impl World<'_> {
         self.hosts[n].condition.fails_next_command |= up;
         self.hosts[n].condition.blames_command = mistaken;
         up
-    }
-
-    /// Breaks the state machine of node `n` on the command that it is about to execute, if a local
-    /// fault is armed. Returns whether it did.
-    pub(crate) fn trigger_local_failure(&mut self, n: usize) -> bool {
-        let condition = &mut self.hosts[n].condition;
-        if !condition.fails_next_command {
-            return false;
-        }
-
-        condition.fails_next_command = false;
-        condition.broken = true;
-        true
     }
 
     /// Heals all hangs and state machine failures, except for permanent faults of a member without
@@ -200,7 +195,10 @@ impl World<'_> {
 
         // Only a voter can stay faulty, because a faulty node that is still joining would never
         // finish joining and would be removed again.
-        if !self.newest_voters().contains(&host.id) || host.excluded || self.replacement.is_of(n) {
+        if !self.hosts.newest_voters().contains(&host.id)
+            || host.excluded
+            || self.replacement.is_of(n)
+        {
             return false;
         }
 
@@ -210,46 +208,7 @@ impl World<'_> {
             && !condition.blames_command
             && !self.poison.is_pending()
             && self.strict.demands(Demand::Endurance);
-        self.is_dispensable(n) && (needs_no_skip || !self.has_stuck_machine())
-    }
-
-    /// Returns the voters in the configuration of the node with the most up-to-date log.
-    fn newest_voters(&self) -> &[NodeId] {
-        let newest = self.hosts.iter().max_by_key(|host| host.view.last);
-        newest.map_or(&[], |host| &host.view.voters)
-    }
-
-    /// Returns whether the other nodes form a quorum that has all committed data without node `n`,
-    /// in the configuration of every usable node.
-    fn is_dispensable(&self, n: usize) -> bool {
-        let is_usable = |host: &Host| {
-            !host.excluded && !host.boot_failed && !host.is_lost() && !host.condition.unrepaired
-        };
-        let id = self.hosts[n].id;
-        // A joining node cannot vote until it has caught up. An initial member can vote with an
-        // empty log.
-        let can_vote = |host: &Host| {
-            let has_log = host.disk.image.last() > LogIndex::ZERO;
-            (has_log || self.voters.contains(&host.id)) && !host.cannot_vote()
-        };
-        let is_other_voter = |node| {
-            let at = self.host_index(node).map(usize::from);
-            let counts = |host: &Host| is_usable(host) && can_vote(host);
-            node != id && at.is_some_and(|at| counts(&self.hosts[at]))
-        };
-
-        self.hosts.iter().filter(|host| is_usable(host)).all(|host| {
-            let view = &host.view;
-            let voters = if view.voters.is_empty() { &self.voters } else { &view.voters };
-            [voters, &view.outgoing].into_iter().all(|half| {
-                // In a configuration with witnesses, the faulty node may hold the only copy of some
-                // data.
-                let all_store_data =
-                    half.iter().all(|node| view.members.is_empty() || view.members.contains(node));
-                let remaining = half.iter().filter(|node| is_other_voter(**node)).count();
-                half.is_empty() || (all_store_data && remaining * 2 > half.len())
-            })
-        })
+        self.hosts.is_dispensable(n) && (needs_no_skip || !self.has_stuck_machine())
     }
 }
 

@@ -1,10 +1,14 @@
 //! Fault injection: timed faults, triggered faults, the network, poison commands and version changes.
 
+pub(super) mod control;
 pub(super) mod manual;
 pub(super) mod member;
 pub(super) mod network;
-pub(super) mod poison;
+pub(super) mod old_messages;
+mod poison;
+pub(super) mod poisoned;
 mod steps;
 pub(super) mod timed;
-pub(super) mod triggered;
+mod triggered;
+pub(super) mod triggers;
 pub(super) mod versions;

@@ -10,7 +10,7 @@ use crate::{
     process::{Input, MessageKind, erased::AnyMessage},
     schedule::MessageId,
     world::{
-        Event, World, event::Flight, evidence::describe, faults::steps::Link, net::link::Passage,
+        Event, World, event::Flight, evidence::describe, faults::control::Link, net::link::Passage,
         queue::Class,
     },
 };
@@ -27,7 +27,7 @@ pub(crate) struct MessageKey {
 impl World<'_> {
     /// Sends `message` from node `n` to node `to`, and reports it to the oracles.
     pub(crate) fn send(&mut self, n: usize, to: NodeId, message: AnyMessage) {
-        let Some(target) = self.host_index(to) else { return };
+        let Some(target) = self.hosts.index_of(to) else { return };
         let label = message.label();
         if let Some(wording) = message.wording() {
             if !wording.sayable {
@@ -47,7 +47,7 @@ impl World<'_> {
             format!("send {} {} to {} to {to}", label.kind.name(), label.first, label.last)
         });
         self.watch.record_evidence(|| {
-            [Evidence::Sent { n: from.0, peer: to.0, message: describe(&message, self.net.sent) }]
+            [Evidence::Sent { n: from.0, peer: to.0, message: describe(&message, self.net.sent()) }]
         });
         self.watch.see(Observation::Sent { node: from, to, label: &label });
         self.campaigns.note(label.kind, self.watch.now);
@@ -69,11 +69,11 @@ impl World<'_> {
 
     /// Delivers a message whose delay has elapsed. Returns whether a running process received it.
     pub(crate) fn on_deliver(&mut self, flight: Flight<AnyMessage>) -> bool {
-        if self.manual.is_active {
+        if self.manual.is_active() {
             return false;
         }
         let Some(flight) = self.arrives(flight, Event::Deliver) else { return false };
-        self.record_delivery(&flight);
+        self.manual.record_delivery(&flight, self.watch.now);
         self.receive(flight);
         true
     }
@@ -89,7 +89,7 @@ impl World<'_> {
         self.begin("deliver", n);
         let label = flight.message.label();
         if label.kind != MessageKind::CALL {
-            self.triggers.record_delivered(&flight);
+            self.old_messages.record(&flight);
         }
         self.watch.digest.word(flight.digest_word());
         flight.message.digest(&mut self.watch.digest);
@@ -146,18 +146,19 @@ impl World<'_> {
         let boot = self.hosts[n].boot;
         let to = self.hosts[usize::from(target)].id.0;
         let identity = [(to << 8) | u64::from(kind.0), (term.0 << 32) ^ first, last];
-        let nth = self.net.nth[n].next(identity);
-        let number = self.net.sent;
-        self.net.sent += 1;
-        if self.net.links.is_cut(n, usize::from(target)) {
+        let nth = self.net.next_similar(n, identity);
+        let number = self.net.next_number();
+        if self.net.links().is_cut(n, usize::from(target)) {
             return;
         }
 
         let id = MessageId { from, to, kind: kind.0, term: term.0, first, last, nth };
         let fate = self.fates.message(&id, self.watch.now);
-        self.count_axes(fate.axes);
+        self.faults.count_each(fate.axes);
         // A lost message occupies its link too.
-        let Some(wide) = self.wide_delay(n, target, payload_bytes) else { return };
+        let Some(wide) = self.net.wide_delay(n, target, payload_bytes, self.watch.now) else {
+            return;
+        };
         if fate.lost {
             return;
         }
@@ -193,11 +194,8 @@ impl World<'_> {
         event: impl Fn(Flight<M>) -> Event,
     ) -> Option<Flight<M>> {
         let n = usize::from(flight.to);
-        let passage =
-            self.net.links.pass(flight.from.into(), n, flight.number, flight.held, self.watch.now);
-        flight.held = matches!(passage, Passage::Held(_));
 
-        let delayed_until = match passage {
+        let delayed_until = match self.net.pass(&mut flight, self.watch.now) {
             Passage::Dropped => return None,
             Passage::Held(until) => Some(until),
             Passage::Open => self.paused_until(n),

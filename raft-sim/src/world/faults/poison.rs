@@ -12,96 +12,65 @@ use crate::{
     oracle::{Fact, Observation, coverage::Point},
     process::{Entry, Input},
     schedule::{Fault, Operation, strike::Demand},
-    world::{World, clients::history::ClientResult, node::host::ApplyWork},
+    world::{
+        World,
+        clients::history::ClientResult,
+        faults::poisoned::Poison,
+        node::{host::ApplyWork, hosts::Hosts},
+        operator::replacement::DiskReplacement,
+    },
 };
 
-/// The state of poison commands in a run.
-#[derive(Debug, Default)]
-pub(crate) struct Poison {
-    /// Whether the next command that no state machine has reached yet becomes poison.
-    armed: bool,
-    /// The highest index that any state machine has reached.
-    reached: LogIndex,
-    /// The indexes of the poison entries, in ascending order.
-    indexes: Vec<LogIndex>,
-    /// The indexes of the entries that no state machine can apply, as they were before an unsafe
-    /// recovery. They still hold for the nodes that the recovery excluded.
-    old_epoch: Vec<LogIndex>,
-    /// The highest index that the group has agreed to skip.
-    skipped: LogIndex,
-    /// The highest index that any state machine has applied successfully.
-    applied: LogIndex,
-    /// Whether the operator has requested a skip that it considers safe.
-    pub(crate) skip_requested: bool,
-}
-
-impl Poison {
-    /// Records that a state machine has reached `entry`, which becomes poison if it is a new
-    /// command, the fault is armed and `is_eligible` is set. Returns whether that happened.
-    fn reach(&mut self, entry: &Entry, is_eligible: bool) -> bool {
-        let index = entry.position.index;
-        let becomes_poison =
-            self.armed && index > self.reached && entry.kind == Entry::COMMAND && is_eligible;
-        if becomes_poison {
-            self.armed = false;
-            self.indexes.push(index);
-        }
-
-        self.reached = self.reached.max(index);
-        becomes_poison
+/// Returns whether another state machine has applied, or may still apply, the entry on which
+/// the leader's has failed. The operator can rule that out only after all of them have failed
+/// on it.
+fn others_may_apply(
+    hosts: &Hosts,
+    leader: usize,
+    poison: &Poison,
+    replacement: &DiskReplacement,
+) -> bool {
+    let applied = hosts[leader].machine.applied();
+    if poison.was_executed(applied.next()) {
+        return true;
     }
 
-    /// Records an unsafe recovery that keeps the log up to `last`, and forgets the poison entries
-    /// (commands that no state machine can apply) after that index.
-    pub(crate) fn begin_epoch(&mut self, last: LogIndex) {
-        self.old_epoch.clone_from(&self.indexes);
-        self.indexes.retain(|index| *index <= last);
-        self.reached = self.reached.min(last);
-        self.applied = self.applied.min(last);
-    }
+    let is_poison = poison.is_poison(applied.next());
+    let first_entry = hosts[leader].disk.image.entries.first();
+    let members = &hosts[leader].view.members;
+    hosts.iter().enumerate().any(|(n, host)| {
+        // A node that is merely down counts, because it will be restarted. A node that is being
+        // replaced does not, because it joins later.
+        let away = host.gone || host.boot_failed || host.excluded || replacement.is_of(n);
+        // Healing ends a hang unless the node is left unrepaired, and the node then applies any
+        // entry that is not poison.
+        let stuck = host.condition.hangs_forever() && (is_poison || host.condition.unrepaired);
+        let up = !away && !stuck;
 
-    /// Records that some state machine has applied all entries up to `index`.
-    pub(crate) fn note_applied(&mut self, index: LogIndex) {
-        self.applied = self.applied.max(index);
-    }
+        // A new member, a former witness, or a node whose log ends before the leader's begins
+        // may need a snapshot, which only a working leader can take.
+        let last = host.disk.image.last();
+        let can_catch_up = last > LogIndex::ZERO
+            && !host.disk.image.is_hollow()
+            && !host.skipped_as_witness()
+            && first_entry.is_some_and(|first| last.next() >= first.position.index);
 
-    /// Cancels the pending fault, so that no further command becomes poison.
-    pub(crate) const fn disarm(&mut self) {
-        self.armed = false;
-    }
+        // A state machine that has failed at an earlier entry says nothing about this one.
+        let has_failed = host.machine_failed
+            && (is_poison || host.machine.applied() >= applied || host.condition.unrepaired);
 
-    /// Returns whether some state machine has executed the entry at `index`. Skipping a poison
-    /// entry does not count.
-    fn was_executed(&self, index: LogIndex) -> bool {
-        self.applied >= index && self.indexes.binary_search(&index).is_err()
-    }
-
-    /// Returns the indexes of the poison entries, in ascending order.
-    pub(crate) fn indexes(&self) -> &[LogIndex] {
-        &self.indexes
-    }
-
-    /// Returns whether the latest poison entry has not been skipped yet.
-    pub(crate) fn is_pending(&self) -> bool {
-        self.indexes.last().is_some_and(|last| *last > self.skipped)
-    }
+        // A removed node still applies the committed entries that have reached it.
+        let may_get_entry = members.contains(&host.id) || (!is_poison && last > LogIndex::ZERO);
+        up && (can_catch_up || !is_poison) && !has_failed && may_get_entry
+    })
 }
 
 impl World<'_> {
-    /// Makes the next new command a poison command, unless one is already pending. Returns whether
-    /// the fault was armed.
-    pub(crate) fn arm_poison(&mut self) -> bool {
-        let can_arm =
-            self.kind.promises.operable && !self.poison.armed && !self.poison.is_pending();
-        self.poison.armed |= can_arm;
-        can_arm
-    }
-
     /// Makes `entry` poison if an armed fault applies to it, and then schedules the operator.
     /// Returns whether state machines fail on `entry`.
     pub(crate) fn trigger_poison(&mut self, entry: &Entry) -> bool {
         if self.watch.in_old_epoch() {
-            return self.poison.old_epoch.binary_search(&entry.position.index).is_ok();
+            return self.poison.was_poison_in_old_epoch(entry.position.index);
         }
 
         let is_eligible = self.all_may_fail_at(entry);
@@ -109,13 +78,7 @@ impl World<'_> {
         if became_poison {
             self.schedule_operator();
         }
-        self.poison.indexes.binary_search(&entry.position.index).is_ok()
-    }
-
-    /// Records that the group has skipped the entry at `index`.
-    pub(crate) fn note_skipped(&mut self, index: LogIndex) {
-        self.poison.skipped = self.poison.skipped.max(index);
-        self.watch.see(Observation::Met { mark: Point::EntrySkipped });
+        self.poison.is_poison(entry.position.index)
     }
 
     /// Fails the state machine of node `n` on the first of `entries`, and discards the applies and
@@ -171,7 +134,7 @@ impl World<'_> {
             host.machine_failed
                 && !host.excluded
                 && !host.condition.unrepaired
-                && !self.is_abandoned(n)
+                && !self.recovery.is_abandoned(n)
         };
         self.poison.is_pending() || (0..self.hosts.len()).any(is_stuck)
     }
@@ -199,80 +162,22 @@ impl World<'_> {
     pub(crate) fn skip_poison(&mut self, leader: usize) {
         // A node with an older protocol version would stop at the entry that orders the skip, so a
         // careful operator waits for all upgrades.
-        let careful = !self.schedule.plan.versions.hostile || !self.in_chaos();
+        let careful = !self.schedule.plan.versions.hostile || !self.phases.in_chaos();
         let host = &self.hosts[leader];
         // A state machine with a local fault needs a restart instead of a skip, unless the operator
         // blames the command.
         let blames_command = !host.condition.broken || host.condition.blames_command;
         let checks_peers = self.strict.on || host.condition.blames_command;
-        let waits = checks_peers && self.others_may_apply(leader);
+        let waits =
+            checks_peers && others_may_apply(&self.hosts, leader, &self.poison, &self.replacement);
 
         if host.machine_failed
             && blames_command
             && !waits
-            && (self.all_at_newest_level() || !careful)
+            && (self.hosts.all_at_newest_level() || !careful)
         {
-            self.poison.skip_requested = true;
+            self.poison.on_skip_requested();
             self.operate(Fault::TO_LEADER, &Operation::SkipEntry);
         }
-    }
-
-    /// Returns whether another state machine has applied, or may still apply, the entry on which
-    /// the leader's has failed. The operator can rule that out only after all of them have failed
-    /// on it.
-    fn others_may_apply(&self, leader: usize) -> bool {
-        let applied = self.hosts[leader].machine.applied();
-        if self.poison.was_executed(applied.next()) {
-            return true;
-        }
-
-        let is_poison = self.poison.indexes.contains(&applied.next());
-        let first_entry = self.hosts[leader].disk.image.entries.first();
-        let members = &self.hosts[leader].view.members;
-        self.hosts.iter().enumerate().any(|(n, host)| {
-            // A node that is merely down counts, because it will be restarted. A node that is being
-            // replaced does not, because it joins later.
-            let away = host.gone || host.boot_failed || host.excluded || self.replacement.is_of(n);
-            // Healing ends a hang unless the node is left unrepaired, and the node then applies any
-            // entry that is not poison.
-            let stuck = host.condition.hangs_forever() && (is_poison || host.condition.unrepaired);
-            let up = !away && !stuck;
-
-            // A new member, a former witness, or a node whose log ends before the leader's begins
-            // may need a snapshot, which only a working leader can take.
-            let last = host.disk.image.last();
-            let can_catch_up = last > LogIndex::ZERO
-                && !host.disk.image.is_hollow()
-                && !host.skipped_as_witness()
-                && first_entry.is_some_and(|first| last.next() >= first.position.index);
-
-            // A state machine that has failed at an earlier entry says nothing about this one.
-            let has_failed = host.machine_failed
-                && (is_poison || host.machine.applied() >= applied || host.condition.unrepaired);
-
-            // A removed node still applies the committed entries that have reached it.
-            let may_get_entry = members.contains(&host.id) || (!is_poison && last > LogIndex::ZERO);
-            up && (can_catch_up || !is_poison) && !has_failed && may_get_entry
-        })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_skipped_entry_does_not_count_as_executed() {
-        let mut poison = Poison { indexes: vec![LogIndex(4)], ..Poison::default() };
-        let run = |poison: &Poison| {
-            (3..=7).filter(|at| poison.was_executed(LogIndex(*at))).collect::<Vec<_>>()
-        };
-
-        poison.note_applied(LogIndex(6));
-        assert_eq!(run(&poison), [3, 5, 6]);
-
-        // The survivors of the recovery have the poison entry, but not the later entries.
-        poison.begin_epoch(LogIndex(4));
-        assert_eq!(run(&poison), [3]);
     }
 }

@@ -13,38 +13,24 @@ use crate::{
     schedule::{Fault, Operation, TimedFault, plan::AxisId},
     units::Ns,
     world::{
-        Event, World, event::tie, faults::triggered::TriggeredFault, net::partition::all_links_of,
-        node::driver::HaltReason, phases::Stage, queue::Class,
+        Event, World, event::tie, faults::triggers::TriggeredFault, net::partition::all_links_of,
+        node::driver::HaltReason, queue::Class,
     },
 };
 
 impl World<'_> {
     /// Counts a fault as injected if it was `applied`, and as refused otherwise.
     pub(crate) fn count_fault(&mut self, axis: AxisId, applied: bool) {
-        let count = &mut self.axes[axis as usize];
-        if applied {
-            count.injected += 1;
-        } else {
-            count.refused += 1;
+        self.faults.count(axis, applied);
+        if !applied {
             self.watch.record_evidence(|| [Evidence::FaultSkipped {}]);
         }
-    }
-
-    /// Returns the host index of the node `id`, if it exists.
-    pub(crate) fn node_at(&self, id: u64) -> Option<usize> {
-        let at = usize::try_from(id.checked_sub(1)?).ok()?;
-        (at < self.hosts.len()).then_some(at)
-    }
-
-    /// Returns whether the run is still in the fault injection phase.
-    pub(crate) fn in_chaos(&self) -> bool {
-        self.stage == Stage::Chaos
     }
 
     /// Injects the fault at index `at` of the schedule. Returns `false` if the fault phase is
     /// already over.
     pub(crate) fn on_fault(&mut self, at: u32) -> bool {
-        if self.stage != Stage::Chaos {
+        if !self.phases.in_chaos() {
             return false;
         }
         let schedule = self.schedule;
@@ -77,15 +63,14 @@ impl World<'_> {
                 let pairs = self.partitioned_links(shape, links);
                 // `Fault::LEADER` may have made both ends of a link the same node.
                 self.count_fault(AxisId::Partition, pairs.iter().any(|(from, to)| from != to));
-                let drop_below = if *drop_inflight { self.net.sent } else { 0 };
-                let number = self.net.cuts.begin(&mut self.net.links, pairs, drop_below);
+                let number = self.net.partition(pairs, *drop_inflight);
                 let event = Event::CutEnds { number };
                 self.push(now.saturating_add(*for_ns), Class::World, tie::PARTITION_END, id, event);
             }
             Fault::Clog { from, to, for_ns, capacity } => {
-                let link = self.node_at(*from).zip(self.node_at(*to));
+                let link = self.hosts.at(*from).zip(self.hosts.at(*to));
                 if let Some((from, to)) = link {
-                    self.net.links.clog(from, to, now.saturating_add(*for_ns), *capacity);
+                    self.net.clog(from, to, now.saturating_add(*for_ns), *capacity);
                 }
                 self.count_fault(AxisId::Clog, link.is_some() && from != to);
             }
@@ -99,22 +84,22 @@ impl World<'_> {
                 self.count_fault(what.axis(), applied);
             }
             Fault::Relevel { node, level, down_ns, hostile } => {
-                let applied = match self.node_at(*node) {
+                let applied = match self.hosts.at(*node) {
                     Some(n) => self.restart_at_level(n, *level, *down_ns, *hostile),
                     None => false,
                 };
                 self.count_fault(AxisId::MixedVersions, applied);
             }
             Fault::Poison {} => {
-                let applied = self.arm_poison();
+                let applied = self.kind.promises.operable && self.poison.arm();
                 self.count_fault(AxisId::Poison, applied);
             }
             Fault::LoseDisk { node } => {
-                let applied = self.node_at(*node).is_some_and(|n| self.lose_disk(n));
+                let applied = self.hosts.at(*node).is_some_and(|n| self.lose_disk(n));
                 self.count_fault(AxisId::Replace, applied);
             }
             Fault::WipeRemoved { node } => {
-                let applied = self.node_at(*node).is_some_and(|n| self.wipe_removed(n));
+                let applied = self.hosts.at(*node).is_some_and(|n| self.wipe_removed(n));
                 self.count_fault(AxisId::Replace, applied);
             }
             Fault::LoseMajority { nodes, alive, plan_after_ns, back_after_ns } => {
@@ -125,11 +110,15 @@ impl World<'_> {
                 self.triggers.arm(TriggeredFault { moment, node, after_outputs, strike, for_ns });
             }
             Fault::Hang { node, what, for_ns } => {
-                let applied = self.node_at(*node).is_some_and(|n| self.hang(n, *what, *for_ns));
+                let target = self.hosts.at(*node);
+                if let Some(n) = target {
+                    self.hosts[n].condition.hang(*what, now, *for_ns);
+                }
+                let applied = target.is_some_and(|n| self.hosts[n].process.is_some());
                 self.count_fault(AxisId::DiskLatency, applied);
             }
             Fault::BreakMachine { node, skipped } => {
-                let applied = self.node_at(*node).is_some_and(|n| self.break_machine(n, *skipped));
+                let applied = self.hosts.at(*node).is_some_and(|n| self.break_machine(n, *skipped));
                 self.count_fault(AxisId::Poison, applied);
             }
             // These faults are active from the start of the run, or are handled in the final
@@ -145,13 +134,8 @@ impl World<'_> {
         }
     }
 
-    /// Returns the host index of the node `id`, if it is running.
-    fn running_node(&self, id: u64) -> Option<usize> {
-        self.node_at(id).filter(|n| self.hosts[*n].process.is_some())
-    }
-
     fn inject_kill(&mut self, node: u64, down: Ns, again_after: Ns) {
-        let target = self.running_node(node);
+        let target = self.hosts.running(node);
         if let Some(n) = target {
             self.crash(n, false);
             self.boot_later(n, down, again_after);
@@ -162,7 +146,7 @@ impl World<'_> {
     fn inject_power_loss(&mut self, nodes: &[u64], down_ns: &[Ns]) {
         let mut applied = false;
         for (index, node) in nodes.iter().enumerate() {
-            let Some(n) = self.running_node(*node) else { continue };
+            let Some(n) = self.hosts.running(*node) else { continue };
             self.crash(n, true);
             self.boot_later(n, down_ns.get(index).copied().unwrap_or(0), 0);
             applied = true;
@@ -174,11 +158,9 @@ impl World<'_> {
     }
 
     fn inject_pause(&mut self, node: u64, duration: Ns) {
-        let target = self.running_node(node);
+        let target = self.hosts.running(node);
         if let Some(n) = target {
-            let host = &mut self.hosts[n];
-            host.paused_until = host.paused_until.max(self.watch.now.saturating_add(duration));
-            self.last_pause_end = self.last_pause_end.max(host.paused_until);
+            self.hosts.pause(n, self.watch.now.saturating_add(duration));
         }
         self.count_fault(AxisId::Pause, target.is_some());
     }
@@ -186,7 +168,7 @@ impl World<'_> {
     /// Returns the host index of `node`, which may be [`Fault::TO_LEADER`], if that node is running.
     pub(crate) fn operator_target(&self, node: u64) -> Option<usize> {
         let id = if node == Fault::TO_LEADER { self.watch.oracles.leader_now()?.0 } else { node };
-        self.running_node(id)
+        self.hosts.running(id)
     }
 
     /// Sends the operator request `operation` to `node`, which may be [`Fault::TO_LEADER`]. Returns whether
@@ -199,7 +181,7 @@ impl World<'_> {
         let omits_incarnations =
             matches!(operation.unconditional(), Operation::ReplaceVoters { .. });
         let is_unavailable = |member: &u64| {
-            let at = self.node_at(*member);
+            let at = self.hosts.at(*member);
             at.is_some_and(|at| {
                 let host = &self.hosts[at];
                 let is_lost = host.is_lost() || host.condition.lost_log;
@@ -217,7 +199,10 @@ impl World<'_> {
         let is_replacing = self.strict.on && self.replacement.is_in_progress();
         let lacks_a_log = operation.unconditional().axis() == AxisId::Membership
             && self.hosts.iter().any(|host| host.condition.lost_log);
-        if (is_replacing || lacks_a_log) && !self.leaves_a_quorum(operation) {
+        if (is_replacing || lacks_a_log)
+            && let Some(leader) = self.operator_target(Fault::TO_LEADER)
+            && !self.hosts.keep_quorum_after(operation, leader)
+        {
             return false;
         }
 
@@ -237,7 +222,7 @@ impl World<'_> {
             // step that reports the free space.
             Operation::Capacity { level } => self.hosts[n].capacity = *level,
             Operation::Unreachable { peer } => {
-                if let Some(peer) = self.node_at(*peer) {
+                if let Some(peer) = self.hosts.at(*peer) {
                     self.report(n, Fact::PeerUnreachable { peer });
                 }
             }
@@ -305,13 +290,13 @@ impl World<'_> {
     /// Returns the directed links that a partition affects, as pairs of host indexes.
     fn partitioned_links(&self, shape: &str, links: &[(u64, u64)]) -> Vec<(u8, u8)> {
         if links.is_empty() && shape == "isolate-leader" {
-            let leader = self.watch.oracles.leader_now().and_then(|node| self.host_index(node));
+            let leader = self.watch.oracles.leader_now().and_then(|node| self.hosts.index_of(node));
             return leader
                 .map(|leader| all_links_of(usize::from(leader), self.hosts.len()))
                 .unwrap_or_default();
         }
 
-        let host_index = |id: u64| self.node_at(id).map(|at| at as u8);
+        let host_index = |id: u64| self.hosts.at(id).map(|at| at as u8);
         links.iter().filter_map(|(from, to)| Some((host_index(*from)?, host_index(*to)?))).collect()
     }
 
@@ -339,9 +324,9 @@ impl World<'_> {
 
         self.begin("boot", n);
         self.boot(n);
-        self.goal_check_due = true;
+        self.phases.request_goal_check();
 
-        if again_after > 0 && self.stage == Stage::Chaos {
+        if again_after > 0 && self.phases.in_chaos() {
             let boot = self.hosts[n].boot;
             let at = self.watch.now.saturating_add(again_after);
             let event = Event::KillAgain { node, boot, down };
@@ -353,7 +338,7 @@ impl World<'_> {
     /// Kills a node again shortly after its restart, and schedules its next boot.
     pub(crate) fn on_kill_again(&mut self, node: u8, boot: u64, down: Ns) -> bool {
         let n = usize::from(node);
-        if self.stage != Stage::Chaos || !self.is_current_boot(n, boot) {
+        if !self.phases.in_chaos() || !self.is_current_boot(n, boot) {
             return false;
         }
 
@@ -369,23 +354,7 @@ impl World<'_> {
         // Events that the pause postponed stay queued for its original end, so new events overtake
         // them, unless `release_postponed_work` moves them.
         self.hosts[n].paused_until = self.hosts[n].paused_until.min(self.watch.now);
-        self.hosts[n].cancel_timer();
+        self.hosts[n].timer.cancel();
         self.arm_timer(n);
-    }
-
-    /// Records which kinds of fault were enabled, and fills in the counts of those that are not
-    /// injected as individual events.
-    pub(crate) fn count_static_axes(&mut self) {
-        for (at, axis) in AxisId::ALL.iter().enumerate() {
-            self.axes[at].on = self.schedule.plan.has(*axis);
-        }
-
-        let reorder = &mut self.axes[AxisId::DiskReorder as usize];
-        reorder.injected += self.reordered;
-        // A disk that gets one write at a time has nothing to reorder.
-        reorder.on &= self.schedule.plan.knobs.persist_inflight > 1 || self.reordered > 0;
-
-        let drifting = self.schedule.drift_ppb.iter().filter(|ppb| **ppb != 0).count() as u64;
-        self.axes[AxisId::Drift as usize].injected += drifting;
     }
 }

@@ -13,7 +13,7 @@ use raft_core::{DisableReason, EntryKind, Options};
 use crate::{
     collections::FixedMap,
     oracle::{Fact, Observation, coverage::Point},
-    process::{Entry, Input, MessageLabel},
+    process::{Input, MessageLabel},
     schedule::{Operation, strike::Demand},
     units::Ns,
     world::World,
@@ -50,11 +50,6 @@ impl World<'_> {
         self.versions.mixed.then(|| self.hosts[n].level)
     }
 
-    /// Returns whether all nodes run the newest level, except those that healing has excluded.
-    pub(crate) fn all_at_newest_level(&self) -> bool {
-        self.hosts.iter().all(|host| host.excluded || host.level == Options::LEVEL_MAX)
-    }
-
     /// Upgrades or downgrades node `n` to `level`. Returns whether its level has changed.
     ///
     /// A running node restarts after `down_ns`. An invalid downgrade is skipped unless
@@ -72,7 +67,7 @@ impl World<'_> {
         }
 
         let is_downgrade = level < old_level;
-        if is_downgrade && !allow_invalid && self.has_entry_unknown_to(level) {
+        if is_downgrade && !allow_invalid && self.hosts.has_entry_unknown_to(level) {
             return false;
         }
 
@@ -87,15 +82,6 @@ impl World<'_> {
             self.boot_later(n, down_ns, 0);
         }
         true
-    }
-
-    /// Returns whether any log or pending write contains an entry that `level` does not support.
-    fn has_entry_unknown_to(&self, level: u8) -> bool {
-        let unknown = |entry: &Entry| !EntryKind(entry.kind).is_known(level);
-        self.hosts.iter().any(|host| {
-            let pending = host.disk.pending.iter().flat_map(|write| &write.entries);
-            host.disk.image.entries.iter().chain(pending).any(unknown)
-        })
     }
 
     /// Upgrades the remaining nodes during healing, if the plan asks for it or the cluster cannot
@@ -125,7 +111,7 @@ impl World<'_> {
         }
 
         // The operator frees a stuck state machine with a skip entry, which older levels do not know.
-        self.has_stuck_machine() || self.has_entry_unknown_to(Options::LEVEL_MAX - 1)
+        self.has_stuck_machine() || self.hosts.has_entry_unknown_to(Options::LEVEL_MAX - 1)
     }
 
     /// Returns whether a leader may have to wait for the applied index of a new member.
@@ -180,7 +166,7 @@ impl World<'_> {
 
         let previous = self.versions.record(from, to, version);
         let has_risen = previous.is_some_and(|previous| previous < version);
-        if has_risen && version == Options::LEVEL_MAX && self.all_at_newest_level() {
+        if has_risen && version == Options::LEVEL_MAX && self.hosts.all_at_newest_level() {
             self.watch.see(Observation::Met { mark: Point::LevelRaised });
         }
     }

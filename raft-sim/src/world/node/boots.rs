@@ -47,7 +47,7 @@ impl Host {
         self.paused_until = 0;
         self.disabled = false;
         self.write_fails = false;
-        self.cancel_timer();
+        self.timer.cancel();
     }
 }
 
@@ -56,7 +56,7 @@ impl World<'_> {
     pub(crate) fn boot(&mut self, n: usize) {
         self.report(n, Fact::Starting);
         self.hosts[n].begin_boot();
-        self.net.nth[n].clear();
+        self.net.forget_similar(n);
 
         let booted = self.process_from_disk(n);
         let shadow = if self.hosts[n].shadowed { self.process_from_disk(n).ok() } else { None };
@@ -79,7 +79,7 @@ impl World<'_> {
         }
         process.view(&mut host.view);
         host.process = Some(process);
-        host.cancel_timer();
+        host.timer.cancel();
 
         self.watch.digest_view(host.id, Changed::ALL, &host.view);
         self.watch.see(Observation::Booted {
@@ -108,7 +108,7 @@ impl World<'_> {
 
         Start {
             node: host.id,
-            voters: &self.voters,
+            voters: self.hosts.initial_voters(),
             incarnation: Incarnation(host.incarnation),
             boot: host.boot,
             seed: self.fates.boot_seed(host.id.0, host.boot),
@@ -152,7 +152,7 @@ impl World<'_> {
         if lost.acknowledged > 0 {
             self.watch.see(Observation::AckedWritesLost { node, count: lost.acknowledged });
         }
-        self.report_shadow(n);
+        self.hosts[n].report_shadow(&mut self.watch);
 
         self.watch.note(|| format!("{node} is down; {} writes lost", lost.writes));
         self.hosts[n].stop();

@@ -3,13 +3,13 @@
 //! A full store remains full across a restart, so the driver reports it again at every boot. A
 //! disabled node needs no such report, because that state is on its disk.
 
-use raft_core::{DisableReason, LogIndex, Role};
+use raft_core::{DisableReason, Role};
 
 use crate::{
     oracle::{Fact, Observation, coverage::Point},
     process::{Input, erased::Erased},
     schedule::{Expectation, Operation, driver::ROOMY, strike::Demand},
-    world::{World, node::host::Host},
+    world::World,
 };
 
 /// The reason for which the simulator makes a node with an intact disk halt.
@@ -41,14 +41,16 @@ impl World<'_> {
             // unable to commit, and so to take a snapshot for that node, which is what the bypassed
             // check prevents.
             Operation::Conditional { expect, force: true, what: change }
-                if self.relies_on_lagging_node(n, change) =>
+                if self.hosts.relies_on_lagging_node(n, change) =>
             {
                 Some(Operation::Conditional { expect: *expect, force: false, what: change.clone() })
             }
             // Promote a node immediately only if it has some data, because the group could
             // otherwise lose its last copy.
             Operation::PromoteNow { member }
-                if self.relies_on_lagging_node(n, operation) && !self.is_catching_up(*member) =>
+                if self.hosts.relies_on_lagging_node(n, operation)
+                    && !(self.strict.demands(Demand::Reasons)
+                        && self.hosts.is_catching_up(*member)) =>
             {
                 Some(Operation::Promote { member: *member })
             }
@@ -58,58 +60,9 @@ impl World<'_> {
         }
     }
 
-    /// Returns whether `operation`, sent to node `n`, would give a vote to a node that has not
-    /// caught up, or leave the group dependent on one. Such a node is a former witness, has an
-    /// empty disk, or cannot vote yet.
-    fn relies_on_lagging_node(&self, n: usize, operation: &Operation) -> bool {
-        let view = &self.hosts[n].view;
-        let named: &[u64] = match operation {
-            Operation::AddVoter { member, witness: false, .. }
-            | Operation::Promote { member }
-            | Operation::PromoteNow { member } => std::slice::from_ref(member),
-            Operation::ReplaceVoters { voters, .. } => voters,
-            Operation::Demote { .. }
-            | Operation::Remove { .. }
-            | Operation::ToWitness { .. }
-            | Operation::LeaveJoint => &[],
-            _ => return false,
-        };
-        let is_affected = |host: &&Host| match named {
-            [] => view.members.contains(&host.id) || view.voters.contains(&host.id),
-            named => named.contains(&host.id.0),
-        };
-
-        self.healed_nodes().filter(is_affected).any(|host| {
-            let image = &host.disk.image;
-            let is_voter = view.voters.contains(&host.id);
-            let is_witness = view.is_witness(host.id);
-            // A removed witness (a voter that keeps no commands) still stores incoming entries
-            // without their commands until it learns of its removal.
-            let takes_stubs = host.view.is_witness(host.id);
-            // An initial voter with an empty log is not behind, because the group started empty.
-            let is_initial_voter =
-                is_voter && self.voters.contains(&host.id) && host.incarnation == 1;
-            let empty = image.last() == LogIndex::ZERO && !is_initial_voter;
-            let lacks_data = image.is_hollow() || takes_stubs || host.skipped_as_witness();
-            (lacks_data && !is_witness) || empty || host.cannot_vote()
-        })
-    }
-
-    /// Returns whether `member` is receiving data and only lacks a vote. Such a node may be promoted
-    /// immediately. Always `false` unless the run checks the leader's reasons for rejections.
-    fn is_catching_up(&self, member: u64) -> bool {
-        let takes_data = |host: &Host| {
-            let image = &host.disk.image;
-            let has_stubs = image.is_hollow() || host.skipped_as_witness();
-            image.last() > LogIndex::ZERO && !has_stubs && !host.view.voters.contains(&host.id)
-        };
-        let host = self.node_at(member).map(|at| &self.hosts[at]);
-        self.strict.demands(Demand::Reasons) && host.is_some_and(takes_data)
-    }
-
     /// Returns whether node `b` is running and no partition cuts either link between `a` and `b`.
     fn reaches(&self, a: usize, b: usize) -> bool {
-        let links = &self.net.links;
+        let links = self.net.links();
         self.hosts[b].process.is_some() && !links.is_cut(a, b) && !links.is_cut(b, a)
     }
 
@@ -167,7 +120,7 @@ impl World<'_> {
                 return;
             }
             Operation::Unreachable { peer } if self.hosts[n].view.role == Role::Leader => {
-                let reaches = self.node_at(peer).is_some_and(|peer| self.reaches(n, peer));
+                let reaches = self.hosts.at(peer).is_some_and(|peer| self.reaches(n, peer));
                 if reaches { Point::UnreachableInError } else { Point::UnreachableInTruth }
             }
             Operation::Disable { off } => {
@@ -190,7 +143,7 @@ impl World<'_> {
     pub(crate) fn restore_driver_state(&mut self, n: usize) {
         if matches!(self.hosts[n].disk.image.hard.disabled, Some(DisableReason::Operator(_))) {
             self.watch.see(Observation::Met { mark: Point::OutOfServiceAfterRestart });
-            if !self.in_chaos() {
+            if !self.phases.in_chaos() {
                 self.hosts[n].condition.reenabled = true;
                 self.step(n, Input::Operate(Operation::Disable { off: false }), None);
             }

@@ -6,6 +6,7 @@ use raft_core::LogIndex;
 use super::{
     driver::HaltReason,
     host::{ApplyWork, ClientRequest},
+    log_bytes::note_snapshot_requested,
 };
 use crate::{
     oracle::{Fact, Observation, RequestKind, coverage::Point},
@@ -17,7 +18,7 @@ impl World<'_> {
     /// Executes one output of node `n`.
     pub(super) fn execute(&mut self, n: usize, effect: Effect<Erased>) {
         if self.watch.tracing() {
-            self.record_effect(n, &effect);
+            self.watch.record_effect(self.hosts[n].id, &effect, self.layer.is_some());
         }
 
         match effect {
@@ -30,7 +31,15 @@ impl World<'_> {
                 self.submit_write(n, ack, hard, truncate_from, entries, snapshot);
             }
             Effect::TakeSnapshot { id, meta } => {
-                self.note_snapshot_requested(n, meta.index());
+                let was_asked = self.monitors.get_mut().snapshot_policy.is_requested(n);
+                let plan = &self.schedule.plan;
+                note_snapshot_requested(
+                    &self.hosts[n],
+                    plan,
+                    meta.index(),
+                    was_asked,
+                    &mut self.watch,
+                );
                 self.report(n, Fact::SnapshotRequested);
                 self.enqueue(n, ApplyWork::Take { id, meta });
             }

@@ -3,18 +3,23 @@
 //! The host also tracks the pending proposals, reads and writes, so that the node can be checked
 //! against the driver contract.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
+use bytes::Bytes;
 use raft_core::{EntryKind, LogIndex, NodeId, PeerStatus, Role, SnapshotMeta, Term};
 
-use super::{chunks::Transfers, driver::HaltReason, overrides::NodeOverrides};
+use super::{driver::HaltReason, overrides::NodeOverrides, timer::Timer, transfers::Transfers};
 use crate::{
     collections::FixedMap,
-    process::{Entry, NodeView, erased::Running},
+    oracle::Observation,
+    process::{Entry, EntryId, NodeView, erased::Running},
     schedule::driver::ROOMY,
     units::Ns,
     workload::{kv::Machine, reads::ReadHow},
-    world::{clients::history::ClientResult, clock::Clock, disk::Disk, faults::member::Condition},
+    world::{
+        clients::history::ClientResult, clock::Clock, disk::Disk, faults::member::Condition,
+        observe::Watch,
+    },
 };
 
 /// A client's proposal or read that a node is handling, with the data needed to respond to it.
@@ -93,11 +98,7 @@ pub(crate) struct Host {
     pub(crate) view: Box<NodeView>,
     /// The previous value of `view`.
     pub(crate) before: Box<NodeView>,
-    /// The simulated time of the active timer event.
-    pub(crate) timer_at: Ns,
-    /// The node's local deadline for which the active timer event was scheduled.
-    pub(crate) timer_local: Ns,
-    pub(crate) timer_generation: u32,
+    pub(crate) timer: Timer,
     /// The pending proposals, by ticket.
     pub(crate) tickets: FixedMap<u64, ClientRequest>,
     /// The replies to applied proposals whose success the node's tasks have yet to report.
@@ -148,9 +149,7 @@ impl Host {
             batch: 0,
             view: Box::default(),
             before: Box::default(),
-            timer_at: Ns::MAX,
-            timer_local: Ns::MAX,
-            timer_generation: 0,
+            timer: Timer::new(),
             tickets: FixedMap::default(),
             held_replies: FixedMap::default(),
             reads: FixedMap::default(),
@@ -206,13 +205,6 @@ impl Host {
         self.skipped.clear();
     }
 
-    /// Invalidates all queued timer events of this node.
-    pub(crate) fn cancel_timer(&mut self) {
-        self.timer_at = Ns::MAX;
-        self.timer_local = Ns::MAX;
-        self.timer_generation = self.timer_generation.wrapping_add(1);
-    }
-
     /// Returns whether `batch` is the batch that is being applied.
     pub(crate) fn is_applying(&self, batch: u64) -> bool {
         self.applying && self.batch == batch
@@ -243,8 +235,74 @@ impl Host {
         tickets.flatten().filter(|ticket| self.tickets.contains_key(ticket)).count()
     }
 
-    /// Returns whether the apply queue is empty.
-    pub(crate) fn apply_queue_is_empty(&self) -> bool {
-        self.apply_queue.is_empty()
+    /// Returns the local time from `now` until the next deadline of the running node.
+    pub(crate) fn time_to_deadline(&self, now: Ns) -> Option<Ns> {
+        Some(self.process.as_ref()?.deadline()?.saturating_sub(self.clock.local(now)))
+    }
+
+    /// Returns whether the system promises that a leader can hand over to this node.
+    pub(crate) fn can_take_over(&self) -> bool {
+        let Host { id, view, condition, excluded, .. } = self;
+        let is_data_voter = view.voters.contains(id) && view.members.contains(id);
+        let is_eligible = !excluded && !condition.unrepaired && !condition.passive;
+
+        is_data_voter && is_eligible && self.runs_core()
+    }
+
+    /// Returns the ids of the entries covered by the snapshot at `index`, if the node has such a
+    /// snapshot staged, in a pending write, or on disk.
+    pub(crate) fn ids_below(&self, index: LogIndex) -> Option<Arc<Vec<EntryId>>> {
+        let disk = &self.disk;
+        let staged = disk.staged.iter().map(|(_, snapshot)| snapshot);
+        let pending = disk
+            .pending
+            .iter()
+            .filter_map(|write| write.snapshot.as_ref())
+            .map(|published| &published.snapshot);
+        let stored = disk.image.snapshot.iter();
+        staged
+            .chain(pending)
+            .chain(stored)
+            .find(|snapshot| snapshot.index() == index)
+            .map(|snapshot| Arc::clone(&snapshot.ids))
+    }
+
+    /// Reports to the oracles the messages that the node has taken from its internal queue.
+    pub(super) fn report_dequeued(&mut self, watch: &mut Watch) {
+        let node = self.id;
+        while let Some((from, label)) = self.process.as_mut().and_then(|process| process.heard()) {
+            watch.see(Observation::Delivered { node, from, label: &label });
+        }
+    }
+
+    /// Reports to the determinism check in how many steps the node has matched the second instance
+    /// that receives the same inputs.
+    pub(crate) fn report_shadow(&mut self, watch: &mut Watch) {
+        let steps = core::mem::take(&mut self.shadow_steps);
+        if steps > 0 {
+            let node = self.id;
+            watch.see(Observation::ShadowAgreed { node, steps });
+        }
+    }
+
+    /// Gives the node's state machine layer the `data` of the snapshot at `index`.
+    pub(crate) fn install_data(&mut self, index: LogIndex, data: &Bytes) {
+        for process in self.process.iter_mut().chain(&mut self.shadow) {
+            process.install(index, data.clone());
+        }
+    }
+
+    /// Gives a node that is down an empty disk with a new incarnation.
+    pub(crate) fn replace_disk(&mut self) {
+        self.erase();
+        self.condition.emptied = false;
+        // The replacement repairs a node whose log a script has taken.
+        if core::mem::take(&mut self.condition.lost_log) {
+            self.condition.unrepaired = false;
+        }
+        self.incarnation += 1;
+        self.gone = !self.overrides.restarts_unannounced;
+        self.condition.end_hangs();
+        self.condition.unannounced = self.overrides.restarts_unannounced;
     }
 }

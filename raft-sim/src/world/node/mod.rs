@@ -1,10 +1,12 @@
 //! The simulated host of each node: its process, disk, state machine and work queues.
 
 pub(super) mod boots;
-pub(super) mod chunks;
+mod chunks;
 pub(super) mod driver;
 mod effects;
 pub(super) mod host;
+pub(super) mod hosts;
+pub(super) mod known_snapshots;
 pub(super) mod log_bytes;
 pub(super) mod overrides;
 pub(super) mod queues;
@@ -12,3 +14,5 @@ pub(super) mod shadow;
 pub(super) mod snapshots;
 mod step;
 mod tasks;
+mod timer;
+pub(super) mod transfers;

@@ -4,12 +4,14 @@
 //! state machine applies one batch at a time. Both have simulated latencies and report their
 //! completion to the node.
 
+use bytes::Bytes;
 use raft_core::{Configuration, EntryKind, LogIndex};
 
 use crate::{
-    oracle::{Fact, Observation, Published},
+    layer::CORRUPT_IMAGE,
+    oracle::{Fact, Observation, Published, coverage::Point},
     process::{Effect, Entry, EntryId, HardRecord, Input, erased::Erased},
-    schedule::DiskOpId,
+    schedule::{DiskOpId, Exception},
     units::Ns,
     workload::kv::Reply,
     world::{
@@ -89,7 +91,11 @@ impl World<'_> {
         let latency = self.listed_write_time(n).unwrap_or_else(|| self.disk_time(&op));
         let reorder = self.schedule.plan.disk.reorder;
         let at = self.hosts[n].disk.completion(self.watch.now, latency, reorder);
-        self.record_write(n, at);
+        self.manual.record(|| Exception::Write {
+            node: node.0,
+            at_ns: self.watch.now,
+            done_ns: at,
+        });
         let event = Event::WriteDone { node: n as u8, boot, sequence };
         self.push(at, Class::Storage, n as u64, sequence, event);
     }
@@ -121,7 +127,7 @@ impl World<'_> {
     /// Returns the latency of a disk operation, and counts the faults that affect it.
     pub(crate) fn disk_time(&mut self, op: &DiskOpId) -> Ns {
         let (latency, axes) = self.fates.disk_with_axes(op);
-        self.count_axes(axes);
+        self.faults.count_each(axes);
 
         if op.kind == DiskOpId::WRITE { latency.max(self.strict.write_ns) } else { latency }
     }
@@ -139,7 +145,7 @@ impl World<'_> {
             return;
         };
         if out_of_order {
-            self.reordered += 1;
+            self.tally.on_reordered_write();
         }
         self.watch.digest.word(sequence);
         while let Some(write) = self.hosts[n].disk.next_durable() {
@@ -252,7 +258,7 @@ impl World<'_> {
                 let index = meta.index();
                 if self.layer.is_some() {
                     // The layer keeps waiting for the right data, so its driver repeats the install.
-                    self.fail_install_in_layer(n, index);
+                    self.hosts[n].install_data(index, &Bytes::from_static(CORRUPT_IMAGE));
                     self.hosts[n].apply_queue.push_front(ApplyWork::Install(meta));
                     self.run_apply_queue(n);
                 } else {
@@ -299,7 +305,7 @@ impl World<'_> {
             }
         }
 
-        self.advance_backlog(n, upto);
+        self.phases.on_applied(&self.hosts[n], upto, self.watch.now);
         self.serve_ready_reads(n);
         self.run_apply_queue(n);
         self.step(n, Input::Applied(upto), None);
@@ -313,7 +319,7 @@ impl World<'_> {
         }
 
         let is_executed = entry.kind == Entry::COMMAND && self.may_fail_at(entry);
-        is_executed && self.trigger_local_failure(n)
+        is_executed && self.hosts[n].condition.trigger_local_failure()
     }
 
     /// Responds to the confirmed reads whose read index node `n` has now applied.
@@ -337,7 +343,8 @@ impl World<'_> {
     fn apply_entry(&mut self, n: usize, entry: &Entry, ticket: Option<u64>, skipped: bool) {
         self.report(n, Fact::Applying { entry, level: self.level(n) });
         if skipped {
-            self.note_skipped(entry.position.index);
+            self.poison.note_skipped(entry.position.index);
+            self.watch.see(Observation::Met { mark: Point::EntrySkipped });
             self.hosts[n].skipped.push(entry.position.index);
         }
 
@@ -346,9 +353,8 @@ impl World<'_> {
         let result = if entry.kind == Entry::COMMAND && !skipped && self.layer.is_none() {
             host.machine.apply(index, &entry.payload)
         } else {
-            if entry.kind == EntryKind::CONFIGURATION.0 && index > self.config_changed_at {
-                self.config_changed_at = index;
-                self.config_changes += 1;
+            if entry.kind == EntryKind::CONFIGURATION.0 {
+                self.tally.on_configuration_applied(index);
             }
             host.machine.skip(index);
             None

@@ -6,8 +6,11 @@
 
 use crate::{
     oracle::Observation,
-    process::{Effect, NodeView, erased::Erased},
-    world::{World, observe::first_difference},
+    process::{Effect, Kind, NodeView, erased::Erased},
+    world::{
+        node::host::Host,
+        observe::{Watch, first_difference},
+    },
 };
 
 const CAUSES_IN_TASKS: &str = "; look for a clock of `std::time`, an unseeded random number, the \
@@ -54,13 +57,18 @@ fn is_same(a: &Effect<Erased>, b: &Effect<Erased>) -> bool {
     }
 }
 
-impl World<'_> {
-    /// Checks determinism by comparing the outputs `effects` and the state of node `n` with those
-    /// of a second instance that received the same input.
-    pub(crate) fn compare_shadow(&mut self, n: usize, effects: &[Effect<Erased>]) {
-        let host = &mut self.hosts[n];
+impl ShadowBuffers {
+    /// Checks determinism by comparing the outputs `effects` and the state of the node on `host`
+    /// with those of a second instance that received the same input.
+    pub(super) fn compare(
+        &mut self,
+        host: &mut Host,
+        effects: &[Effect<Erased>],
+        kind: &Kind,
+        watch: &mut Watch,
+    ) {
         let (Some(process), Some(shadow)) = (&host.process, &mut host.shadow) else { return };
-        let ShadowBuffers { shadow_effects, node_view, shadow_view } = &mut self.shadow_buffers;
+        let Self { shadow_effects, node_view, shadow_view } = self;
 
         shadow.poll_into(shadow_effects, effects.len() + 1);
         let differs = |at: &usize| {
@@ -88,21 +96,10 @@ impl World<'_> {
 
         host.shadow_steps += 1;
         if let Some(mut difference) = difference {
-            if self.kind.liberties.runs_tasks {
+            if kind.liberties.runs_tasks {
                 difference.push_str(CAUSES_IN_TASKS);
             }
-            self.watch.see(Observation::ShadowDiffered { node: host.id, what: &difference });
-        }
-    }
-
-    /// Reports to the determinism check in how many steps node `n` has matched the second instance
-    /// that receives the same inputs.
-    pub(crate) fn report_shadow(&mut self, n: usize) {
-        let host = &mut self.hosts[n];
-        let steps = core::mem::take(&mut host.shadow_steps);
-        if steps > 0 {
-            let node = host.id;
-            self.watch.see(Observation::ShadowAgreed { node, steps });
+            watch.see(Observation::ShadowDiffered { node: host.id, what: &difference });
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::{
         Event, World,
         disk::{SnapshotWrite, latency},
         event::{LATEST_MESSAGE, link_number},
-        phases::Stage,
+        node::log_bytes::note_compaction,
         queue::Class,
     },
 };
@@ -90,7 +90,7 @@ impl World<'_> {
         if may_fail
             && self.injects_failure(CHOOSE_TAKE, key, self.schedule.plan.snapshots.fail_one_in)
         {
-            self.axes[AxisId::Snapshots as usize].injected += 1;
+            self.faults.count(AxisId::Snapshots, true);
             self.step(n, Input::SnapshotFailed { id }, None);
             return;
         }
@@ -99,14 +99,13 @@ impl World<'_> {
         let newest = host.disk.image.snapshot.as_ref().map_or(LogIndex::ZERO, Snapshot::index);
         let SnapshotMeta { digest, size_bytes, .. } = snapshot.meta;
         if self.kind.liberties.carries_snapshots {
-            self.known_snapshots.push(snapshot.clone());
+            self.known_snapshots.on_taken(&snapshot);
         }
         if snapshot.index() > newest {
             host.disk.image.snapshot = Some(snapshot);
             self.report(n, Fact::SnapshotStored);
         }
 
-        self.snapshots_taken += 1;
         self.step(n, Input::SnapshotTaken { id, digest, size_bytes }, None);
     }
 
@@ -121,7 +120,7 @@ impl World<'_> {
     /// sender's backoff after failures would exceed the recovery deadline.
     fn injects_failure(&self, choice: u64, key: u64, one_in: u32) -> bool {
         let chance = u64::from(one_in);
-        self.stage == Stage::Chaos && chance > 0 && self.fates.choose(choice, key, chance) == 0
+        self.phases.in_chaos() && chance > 0 && self.fates.choose(choice, key, chance) == 0
     }
 
     /// Starts sending the newest snapshot of node `n` to node `to`.
@@ -136,7 +135,7 @@ impl World<'_> {
     ) {
         self.report(n, Fact::TransferRequested { id, to, index: meta.index() });
         let host = &self.hosts[n];
-        let Some(target) = self.host_index(to) else { return };
+        let Some(target) = self.hosts.index_of(to) else { return };
         if host.transfers.is_sending(id) {
             return;
         }
@@ -179,13 +178,14 @@ impl World<'_> {
 
         let kind = MessageKind::SNAPSHOT.0;
         let last = transfer.snapshot.index().0;
-        let nth = self.net.nth[n].next([(to << 8) | u64::from(kind), term.0, last]);
+        let nth = self.net.next_similar(n, [(to << 8) | u64::from(kind), term.0, last]);
         let message_id = MessageId { from, to, kind, term: term.0, first: 0, last, nth };
         let fate = self.fates.message(&message_id, self.watch.now);
-        self.count_axes(fate.axes);
+        self.faults.count_each(fate.axes);
 
-        let wide = self.wide_delay(n, target, transfer.snapshot.machine.size_bytes());
-        if fate.lost || wide.is_none() || self.net.links.is_cut(n, usize::from(target)) {
+        let wide =
+            self.net.wide_delay(n, target, transfer.snapshot.machine.size_bytes(), self.watch.now);
+        if fate.lost || wide.is_none() || self.net.links().is_cut(n, usize::from(target)) {
             self.fail_transfer_after(n, id, self.schedule.plan.knobs.election_ns);
             return;
         }
@@ -250,7 +250,7 @@ impl World<'_> {
         let SnapshotTransfer { from, boot, id, term, origin, copy, snapshot, .. } = *transfer;
         let source = usize::from(from);
         let sender = self.hosts[source].id;
-        if self.hosts[n].process.is_none() || self.net.links.is_cut(source, n) {
+        if self.hosts[n].process.is_none() || self.net.links().is_cut(source, n) {
             // The sender does not know of a duplicate, so its loss is not reported.
             if copy {
                 return false;
@@ -262,7 +262,7 @@ impl World<'_> {
         let key = (self.hosts[n].id.0 << 32) ^ (snapshot.index().0 << 8) ^ id;
         let one_in = self.schedule.plan.snapshots.refuse_one_in;
         if !copy && self.injects_failure(CHOOSE_REFUSE, key, one_in) {
-            self.axes[AxisId::Snapshots as usize].injected += 1;
+            self.faults.count(AxisId::Snapshots, true);
             let overloaded = true;
             return self.on_transfer_failed(from, boot, id, overloaded);
         }
@@ -322,20 +322,17 @@ impl World<'_> {
     /// Looks up the contents of the snapshot `meta`, which node `n` received in its own messages.
     /// Reports a violation if no node took that snapshot.
     fn snapshot_from_message(&mut self, n: usize, meta: &SnapshotMeta) -> Option<Snapshot> {
-        let same = |known: &&Snapshot| {
-            known.meta.position == meta.position && known.meta.digest == meta.digest
-        };
-        let known = self.known_snapshots.iter().find(same).cloned();
+        let known = self.known_snapshots.described_by(meta);
         if known.is_none() {
             self.report(n, Fact::SnapshotUnknown(meta));
         }
-        known.map(|known| Snapshot { meta: meta.clone(), ..known })
+        known
     }
 
     /// Compacts the stored log of node `n` up to `index`, unless its store ignores such requests.
     pub(crate) fn compact(&mut self, n: usize, index: LogIndex) {
         self.watch.note(|| format!("compact to {index}"));
-        self.note_compaction(n, index);
+        note_compaction(&self.hosts[n], &self.schedule.plan, index, &mut self.watch);
         self.report(n, Fact::Compacting(index));
 
         let host = &mut self.hosts[n];
@@ -373,28 +370,10 @@ impl World<'_> {
 
         // A snapshot without data has no state to compare.
         let machine = (!meta.lacks_data()).then(|| host.machine.digest());
-        self.snapshots_installed += 1;
+        self.tally.on_snapshot_installed();
         self.watch.see(Observation::Installed { node, index, machine });
         self.report(n, Fact::SnapshotInstalled(meta));
         self.install_in_layer(n, from, meta);
         true
-    }
-
-    /// Returns the ids of the entries covered by the snapshot at `index`, if node `n` has such a
-    /// snapshot staged, in a pending write, or on disk.
-    pub(crate) fn ids_below(&self, n: usize, index: LogIndex) -> Option<Arc<Vec<EntryId>>> {
-        let disk = &self.hosts[n].disk;
-        let staged = disk.staged.iter().map(|(_, snapshot)| snapshot);
-        let pending = disk
-            .pending
-            .iter()
-            .filter_map(|write| write.snapshot.as_ref())
-            .map(|published| &published.snapshot);
-        let stored = disk.image.snapshot.iter();
-        staged
-            .chain(pending)
-            .chain(stored)
-            .find(|snapshot| snapshot.index() == index)
-            .map(|snapshot| Arc::clone(&snapshot.ids))
     }
 }

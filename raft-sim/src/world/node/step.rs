@@ -2,15 +2,13 @@
 
 use raft_core::Role;
 
-use super::host::ClientRequest;
+use super::{host::ClientRequest, timer::Wakeup};
 use crate::{
     oracle::{Fact, Observation, coverage::Point},
     process::{Answer, Changed, Input, Stepped, erased::Erased},
-    units::Ns,
     workload::reads::Level,
     world::{
-        Event, World, clients::history::ClientResult, faults::triggered::TriggeredFault,
-        observe::differ, queue::Class,
+        Event, TriggeredFault, World, clients::history::ClientResult, observe::differ, queue::Class,
     },
 };
 
@@ -18,8 +16,6 @@ use crate::{
 const OUTPUTS_MAX: usize = 100_000;
 /// Checks that scan all pending requests run in one of this many events.
 const SAMPLE_EVERY: u64 = 16;
-/// The delay before a node is ticked again if its tick did not advance its deadline.
-const RETICK_NS: Ns = 1000;
 /// The union of the fields of a view on which the goal of a phase can depend.
 const PROGRESS_FIELDS: Changed = Changed::COMMIT.and(Changed::APPLIED).and(Changed::LOG);
 
@@ -35,7 +31,7 @@ impl World<'_> {
         request: Option<ClientRequest>,
     ) -> bool {
         if self.watch.tracing() {
-            self.record_input(n, &input);
+            self.watch.record_input(&self.hosts[n], &input);
         }
 
         let host = &mut self.hosts[n];
@@ -80,14 +76,14 @@ impl World<'_> {
             (a, b) => a.or(b),
         };
         if host.shadow.is_some() && polls {
-            self.compare_shadow(n, &effects);
+            self.shadow_buffers.compare(host, &effects, &self.kind, &mut self.watch);
         }
         if let Some(shadow) = &mut self.hosts[n].shadow {
             shadow.settled();
         }
 
         if self.kind.liberties.waits_for_disk {
-            self.report_dequeued(n);
+            self.hosts[n].report_dequeued(&mut self.watch);
         }
         self.report_configurations(n, &effects);
         let unchanged = stepped.changed == Changed::default() && effects.is_empty();
@@ -96,7 +92,7 @@ impl World<'_> {
         }
         if self.watch.tracing() {
             let operator_answer = if request.is_none() { stepped.answer } else { None };
-            self.record_step(n, operator_answer);
+            self.watch.record_step(&self.hosts, n, operator_answer);
         }
 
         let triggered = if self.triggers.is_idle() {
@@ -141,7 +137,7 @@ impl World<'_> {
             self.handle_notices(n);
         }
         let is_sampled = self.strict.on && self.watch.events.is_multiple_of(SAMPLE_EVERY);
-        if is_sampled && !self.manual.was_used {
+        if is_sampled && !self.manual.was_used() {
             self.report(n, Fact::Sampled);
         }
         if let Some(fault) = triggered {
@@ -151,15 +147,6 @@ impl World<'_> {
         self.measure_store(n);
         self.update_transfers(n);
         self.arm_timer(n);
-    }
-
-    /// Reports to the oracles the messages that node `n` has taken from its internal queue.
-    fn report_dequeued(&mut self, n: usize) {
-        let host = &mut self.hosts[n];
-        let node = host.id;
-        while let Some((from, label)) = host.process.as_mut().and_then(|process| process.heard()) {
-            self.watch.see(Observation::Delivered { node, from, label: &label });
-        }
     }
 
     /// Refreshes the view of node `n`, and reports the changes to the digest and the oracles.
@@ -174,8 +161,8 @@ impl World<'_> {
         let base = host.view.base;
         if host.before.base != base {
             // A snapshot without data represents the committed entries up to its index.
-            let ids = self
-                .ids_below(n, base.index)
+            let ids = self.hosts[n]
+                .ids_below(base.index)
                 .unwrap_or_else(|| self.watch.oracles_of(node).committed_ids(base.index).into());
             self.watch.see(Observation::Based { node, base, ids: &ids });
         }
@@ -204,9 +191,11 @@ impl World<'_> {
             return;
         }
         if before.role != after.role {
-            self.net.nth[n].clear();
+            self.net.forget_similar(n);
         }
-        self.goal_check_due |= changed.any(PROGRESS_FIELDS);
+        if changed.any(PROGRESS_FIELDS) {
+            self.phases.request_goal_check();
+        }
         self.watch.digest_view(node, changed, after);
         self.watch.see(Observation::View { node, boot: host.boot, changed, before, after });
         if self.strict.on {
@@ -244,7 +233,7 @@ impl World<'_> {
             Answer::Refused { why, hint } => {
                 self.watch.note(|| format!("operation {} refused: {why}", request.op));
                 self.note_rejection(n, request.op, why);
-                let hint = hint.and_then(|node| self.host_index(node));
+                let hint = hint.and_then(|node| self.hosts.index_of(node));
                 self.respond(n, request, ClientResult::Refused(hint));
             }
         }
@@ -262,27 +251,22 @@ impl World<'_> {
         }
 
         let host = &mut self.hosts[n];
-        // If the deadline has moved later, keep the earlier event, which re-arms the timer when it
-        // fires.
-        if deadline < host.timer_local {
-            let at = host.clock.world(deadline).max(self.watch.now);
-            host.timer_at = at;
-            host.timer_local = deadline;
-            host.timer_generation = host.timer_generation.wrapping_add(1);
-            let generation = host.timer_generation;
-            let event = Event::Timer { node: n as u8, generation };
-            self.push(at, Class::Timer, n as u64, 0, event);
+        if let Some(wakeup) = host.timer.arm(deadline, &host.clock, self.watch.now) {
+            self.queue_timer(n, wakeup);
         }
+    }
+
+    fn queue_timer(&mut self, n: usize, Wakeup { at, generation }: Wakeup) {
+        self.push(at, Class::Timer, n as u64, 0, Event::Timer { node: n as u8, generation });
     }
 
     /// Handles a timer event of node `n`. Returns whether the node's deadline had been reached and
     /// the node was ticked.
     pub(crate) fn on_timer(&mut self, n: usize, generation: u32) -> bool {
         let host = &mut self.hosts[n];
-        if host.timer_generation != generation {
+        if !host.timer.fire(generation) {
             return false;
         }
-        host.cancel_timer();
 
         let local = host.clock.local(self.watch.now);
         let Some(deadline) = host.process.as_ref().and_then(|process| process.deadline()) else {
@@ -296,15 +280,8 @@ impl World<'_> {
         self.begin("timer", n);
         self.tick(n);
 
-        // If the node has not advanced its deadline, tick it again one microsecond later, so that
-        // simulated time keeps moving.
-        let host = &mut self.hosts[n];
-        if host.timer_at == self.watch.now {
-            host.timer_generation = host.timer_generation.wrapping_add(1);
-            let generation = host.timer_generation;
-            let at = self.watch.now.saturating_add(RETICK_NS);
-            host.timer_at = at;
-            self.push(at, Class::Timer, n as u64, 0, Event::Timer { node: n as u8, generation });
+        if let Some(wakeup) = self.hosts[n].timer.postpone_if_due(self.watch.now) {
+            self.queue_timer(n, wakeup);
         }
         true
     }

@@ -58,7 +58,7 @@ impl World<'_> {
 
     /// Schedules the bootstrap of node `n` after a boot, if the node belongs to no group yet.
     pub(crate) fn schedule_bootstrap(&mut self, n: usize) {
-        if self.bootstrap_position().is_none() || !self.needs_bootstrap(n) {
+        if self.bootstrap_position().is_none() || !self.hosts.needs_bootstrap(n) {
             return;
         }
 
@@ -67,7 +67,8 @@ impl World<'_> {
 
         let host = &self.hosts[n];
         let boot = host.boot;
-        let delay_max = if self.in_chaos() { self.schedule.plan.founding.late_max_ns } else { 0 };
+        let delay_max =
+            if self.phases.in_chaos() { self.schedule.plan.founding.late_max_ns } else { 0 };
         let key = (host.id.0 << 32) ^ boot;
         let delay = self.fates.choose(CHOOSE_DELAY, key, delay_max + 1);
         self.queue_bootstrap(n, boot, self.watch.now.saturating_add(delay + 1));
@@ -76,16 +77,6 @@ impl World<'_> {
     fn queue_bootstrap(&mut self, n: usize, boot: u64, at: Ns) {
         let event = Event::Bootstrap { node: n as u8, boot };
         self.push(at, Class::World, tie::BOOTSTRAP | n as u64, boot, event);
-    }
-
-    /// Returns whether node `n` is an initial voter whose disk belongs to no group. A wiped or
-    /// replaced disk is never bootstrapped, because a group is bootstrapped only once.
-    fn needs_bootstrap(&self, n: usize) -> bool {
-        let host = &self.hosts[n];
-        !host.condition.emptied
-            && n < self.voters.len()
-            && host.incarnation == 1
-            && host.disk.image.last() == LogIndex::ZERO
     }
 
     /// Bootstraps the group on node `n`. Returns whether the request reached the node.
@@ -100,9 +91,9 @@ impl World<'_> {
         }
 
         self.begin("found", n);
-        self.axes[AxisId::Founding as usize].injected += 1;
+        self.faults.count(AxisId::Founding, true);
         self.operation_accepted = false;
-        self.step(n, Input::Found { voters: self.voters.clone(), after }, None);
+        self.step(n, Input::Found { voters: self.hosts.initial_voters().to_vec(), after }, None);
 
         let host = &self.hosts[n];
         if !self.operation_accepted && (host.disabled || host.disk.image.hard.disabled.is_some()) {

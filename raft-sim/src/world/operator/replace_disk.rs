@@ -12,70 +12,24 @@ use raft_core::{Incarnation, LogIndex, Membership, NodeId, Term};
 use crate::{
     oracle::{Fact, Observation, coverage::Point},
     schedule::{Fault, Operation, strike::Demand},
-    units::Ns,
-    world::{Event, World, event::tie, phases::Stage, queue::Class},
+    world::{
+        Event, World,
+        event::tie,
+        operator::replacement::{Progress, Step},
+        queue::Class,
+    },
 };
 
 /// The minimum number of voters with which the group tolerates the permanent loss of one disk.
 const VOTERS_MIN: u32 = 3;
-/// The most disks that a run loses or wipes. The oracles track each as a node of its own, and at most 64.
-const LOSSES_MAX: u32 = 32;
 /// The number of election timeouts before the operator notices a disk that was replaced without
 /// announcement.
 const UNNOTICED_TIMEOUTS: u64 = 8;
 
-/// The operator's next step in replacing a lost disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
-    /// Remove the old incarnation, once the loss has been noticed.
-    Remove { noticed_at: Ns },
-    /// Add the new incarnation.
-    Add {
-        /// The term of the leader that last accepted the request.
-        requested_in: Term,
-        /// The index of the configuration in which the old incarnation was found removed.
-        removed_at: LogIndex,
-    },
-}
-
-/// A replacement that is in progress.
-#[derive(Clone, Copy, Debug)]
-struct Progress {
-    /// The host index of the node whose disk is being replaced.
-    n: usize,
-    step: Step,
-}
-
-/// The state of the operator's disk replacements. Only one disk is replaced at a time, because two
-/// dead voters could break the quorum.
-#[derive(Debug, Default)]
-pub(crate) struct DiskReplacement {
-    current: Option<Progress>,
-    losses: u32,
-}
-
-impl DiskReplacement {
-    pub(crate) const fn is_in_progress(&self) -> bool {
-        self.current.is_some()
-    }
-
-    pub(crate) fn is_of(&self, n: usize) -> bool {
-        self.current.is_some_and(|current| current.n == n)
-    }
-
-    fn set_next_step(&mut self, n: usize, step: Step) {
-        self.current = Some(Progress { n, step });
-    }
-
-    fn finish(&mut self) {
-        self.current = None;
-    }
-}
-
 impl World<'_> {
     /// Destroys the disk of node `n` if the group can tolerate that, and returns whether it did.
     pub(crate) fn lose_disk(&mut self, n: usize) -> bool {
-        if self.replacement.losses >= LOSSES_MAX {
+        if !self.replacement.allows_loss() {
             return false;
         } else if self.strict.on {
             return self.lose_disk_of_member(n);
@@ -93,9 +47,12 @@ impl World<'_> {
             let host = &self.hosts[*other];
             host.disk.image.last() > LogIndex::ZERO && !host.condition.lost_log
         };
-        let remaining = (0..self.voters.len()).filter(|other| *other != n).filter(has_log).count();
-        let keeps_quorum = 2 * remaining > self.voters.len();
-        if !is_supported || busy || !keeps_quorum || n >= self.voters.len() {
+        let remaining = (0..self.hosts.initial_voters().len())
+            .filter(|other| *other != n)
+            .filter(has_log)
+            .count();
+        let keeps_quorum = 2 * remaining > self.hosts.initial_voters().len();
+        if !is_supported || busy || !keeps_quorum || n >= self.hosts.initial_voters().len() {
             return false;
         }
 
@@ -116,12 +73,12 @@ impl World<'_> {
         let id = self.hosts[n].id;
         let steady = view.outgoing.is_empty()
             && view.configuration <= view.commit
-            && !self.is_superseded(view.configuration)
+            && !self.hosts.is_superseded(view.configuration)
             && view.voters.len() as u32 >= VOTERS_MIN
             && view.voters.iter().all(|voter| view.members.contains(voter));
 
         let others = view.voters.iter().filter(|voter| **voter != id);
-        let others_are_healthy = others.filter_map(|voter| self.host_index(*voter)).all(|at| {
+        let others_are_healthy = others.filter_map(|voter| self.hosts.index_of(*voter)).all(|at| {
             let host = &self.hosts[usize::from(at)];
             // A deposed leader's uncommitted configuration stays effective until it is truncated.
             let depends_on_disk =
@@ -144,19 +101,10 @@ impl World<'_> {
     }
 
     fn destroy_disk(&mut self, n: usize) {
-        self.replacement.losses += 1;
+        self.replacement.count_loss();
         self.crash(n, false);
         let host = &mut self.hosts[n];
-        host.erase();
-        host.condition.emptied = false;
-        // The replacement repairs a node whose log a script has taken.
-        if core::mem::take(&mut host.condition.lost_log) {
-            host.condition.unrepaired = false;
-        }
-        host.incarnation += 1;
-        host.gone = !host.overrides.restarts_unannounced;
-        host.condition.end_hangs();
-        host.condition.unannounced = host.overrides.restarts_unannounced;
+        host.replace_disk();
 
         let node = host.id;
         let incarnation = host.incarnation;
@@ -200,12 +148,12 @@ impl World<'_> {
             && is_idle
             && has_log
             && n != leader
-            && self.replacement.losses < LOSSES_MAX)
+            && self.replacement.allows_loss())
         {
             return false;
         }
 
-        self.replacement.losses += 1;
+        self.replacement.count_loss();
         self.crash(n, false);
         let host = &mut self.hosts[n];
         host.erase();
@@ -221,8 +169,7 @@ impl World<'_> {
     /// whether there was such work and a leader was available.
     pub(crate) fn on_operator(&mut self) -> bool {
         self.operator_scheduled = false;
-        if self.stage == Stage::Over
-            || !(self.has_stuck_machine() || self.replacement.is_in_progress())
+        if self.phases.is_over() || !(self.has_stuck_machine() || self.replacement.is_in_progress())
         {
             return false;
         }
@@ -239,12 +186,12 @@ impl World<'_> {
     /// Asks `leader` for the next step of the disk replacement, once the previous step is
     /// committed.
     fn continue_replacement(&mut self, leader: usize) {
-        let Some(Progress { n, step }) = self.replacement.current else { return };
+        let Some(Progress { n, step }) = self.replacement.progress() else { return };
         let view = &self.hosts[leader].view;
         let is_committed = view.configuration <= view.commit;
         let settled = view.outgoing.is_empty() && is_committed;
         if !settled {
-            if is_committed && self.stage != Stage::Chaos {
+            if is_committed && !self.phases.in_chaos() {
                 // After the fault phase, no scheduled request will end the joint configuration, so
                 // end it here.
                 self.operate(Fault::TO_LEADER, &Operation::LeaveJoint);
@@ -268,14 +215,15 @@ impl World<'_> {
             {
                 self.hosts[n].condition.unannounced = false;
                 self.replacement.finish();
-                self.goal_check_due = true;
+                self.phases.request_goal_check();
             }
-            Step::Remove { noticed_at } if self.watch.now < noticed_at && self.in_chaos() => {}
+            Step::Remove { noticed_at }
+                if self.watch.now < noticed_at && self.phases.in_chaos() => {}
             Step::Remove { .. } if listed => {
                 self.operate(Fault::TO_LEADER, &Operation::Remove { member: id.0 });
             }
             // A deposed leader may predate the node's addition, which does not prove its removal.
-            Step::Remove { .. } if self.is_superseded(index) => {}
+            Step::Remove { .. } if self.hosts.is_superseded(index) => {}
             Step::Remove { .. } => {
                 self.hosts[n].condition.unannounced = false;
                 let add = Step::Add { requested_in: Term::ZERO, removed_at: index };
@@ -287,13 +235,13 @@ impl World<'_> {
             // list the old incarnation as a voter.
             Step::Add { removed_at, .. } if voter && index > removed_at => {
                 self.replacement.finish();
-                self.goal_check_due = true;
+                self.phases.request_goal_check();
                 self.watch.see(Observation::Met { mark: Point::DiskReplaced });
             }
             // Wait for the promotion. A leader change or a replacement of all voters cancels it, so
             // after the fault phase the request is repeated until it succeeds.
-            Step::Add { requested_in, .. } if member && requested_in == term && self.in_chaos() => {
-            }
+            Step::Add { requested_in, .. }
+                if member && requested_in == term && self.phases.in_chaos() => {}
             Step::Add { removed_at, .. } => {
                 // In some runs, omit the incarnation so that the leader learns it from the node.
                 let unstated = self.strict.demands(Demand::Endurance)
@@ -305,12 +253,6 @@ impl World<'_> {
                 }
             }
         }
-    }
-
-    /// Returns whether some node knows of a committed configuration after the one at `index`.
-    fn is_superseded(&self, index: LogIndex) -> bool {
-        let mut views = self.hosts.iter().filter(|host| !host.excluded).map(|host| &host.view);
-        views.any(|view| index < view.configuration && view.configuration <= view.commit)
     }
 
     /// Schedules the operator's next visit after half an election timeout, unless one is already

@@ -3,54 +3,17 @@
 //! The operator waits until the group is healthy, makes one request, and waits again. When no
 //! request is left, the operator compares each member with a copy restarted from its disk.
 
-use std::collections::VecDeque;
-
 use crate::{
     oracle::{Defect, LeaderInTerm, Rule, compare_restart},
-    schedule::{Fault, Operation, Schedule},
-    world::{Event, World, event::tie, phases::Stage, queue::Class},
+    schedule::{Fault, Operation},
+    world::{Event, World, event::tie, operator::requests::Request, phases::Stage, queue::Class},
 };
-
-/// The maximum number of attempts for a maintenance request that is rejected.
-const ATTEMPTS_MAX: u32 = 4;
-
-/// A maintenance request.
-#[derive(Clone, Debug)]
-struct Request {
-    /// The id of the node to ask, or [`Fault::TO_LEADER`].
-    node: u64,
-    operation: Operation,
-}
-
-/// The requests that the operator has yet to make.
-#[derive(Debug)]
-pub(crate) struct Upkeep {
-    requests: VecDeque<Request>,
-    /// How often the first request has been rejected.
-    attempts: u32,
-}
-
-impl Upkeep {
-    pub(crate) fn of(schedule: &Schedule) -> Self {
-        let requests = schedule.faults.iter().filter_map(|timed| {
-            let Fault::Upkeep { node, what } = &timed.fault else { return None };
-            let node = if *node == Fault::LEADER { Fault::TO_LEADER } else { *node };
-            Some(Request { node, operation: what.clone() })
-        });
-        Self { requests: requests.collect(), attempts: 0 }
-    }
-
-    /// Returns whether a remaining request adds a member or gives one a new role.
-    pub(crate) fn adds_members(&self) -> bool {
-        self.requests.iter().any(|request| !request.operation.newcomers().is_empty())
-    }
-}
 
 impl World<'_> {
     /// Starts the maintenance phase after the cluster has converged. In this phase the operator
     /// makes its requests one at a time.
     pub(crate) fn begin_upkeep(&mut self) {
-        self.stage = Stage::Upkeep;
+        self.phases.enter(Stage::Upkeep);
         self.monitors.borrow_mut().healthy.restart_deadline(self);
         self.schedule_inspection();
     }
@@ -63,7 +26,7 @@ impl World<'_> {
     /// Checks the group's health and, if it is healthy, makes the next maintenance request. Returns
     /// whether this counts as an event.
     pub(crate) fn on_inspection(&mut self) -> bool {
-        if self.stage != Stage::Upkeep {
+        if self.phases.stage() != Stage::Upkeep {
             return false;
         }
 
@@ -89,7 +52,7 @@ impl World<'_> {
                 self.watch.report(&problem);
                 return true;
             }
-            self.upkeep.requests.push_front(Request { node: Fault::TO_LEADER, operation });
+            self.upkeep.repeat_first(operation);
         }
 
         if self.make_next_request() {
@@ -101,78 +64,26 @@ impl World<'_> {
         true
     }
 
-    /// Drops the maintenance requests that a responsible operator would no longer make.
-    fn drop_unsafe_requests(&mut self, leader: Option<u64>) {
-        // After the loss of a majority, keep only the requests for snapshots and settings, because
-        // a membership change cannot readmit the lost nodes.
-        let changes_members = |request: &Operation| {
-            !matches!(request, Operation::TakeSnapshot | Operation::Settings { .. })
-        };
-        if self.recovery.has_begun() {
-            self.upkeep.requests.retain(|request| !changes_members(&request.operation));
-        }
-
-        // Skip requests that would give a role to a member that is permanently faulty.
-        let hosts = &self.hosts;
-        let faulty =
-            |id: &u64| hosts.iter().any(|host| host.condition.unrepaired && host.id.0 == *id);
-        self.upkeep.requests.retain(|request| !request.operation.newcomers().iter().any(faulty));
-
-        // Skip requests that would remove a voter that is needed for a quorum because another voter
-        // is faulty.
-        while let Some(Request { operation, .. }) = self.upkeep.requests.front()
-            && !operation.aimed_at(leader).is_some_and(|aimed| self.leaves_a_quorum(&aimed))
-        {
-            self.upkeep.requests.pop_front();
-        }
-    }
-
     /// Makes the next maintenance request. Returns `false` if none is left.
     fn make_next_request(&mut self) -> bool {
         let leader_id = self.watch.oracles.leader_now().map(|node| node.0);
-        self.drop_unsafe_requests(leader_id);
-        let Some(Request { node, operation }) = self.upkeep.requests.front().cloned() else {
+        let leader = self.operator_target(Fault::TO_LEADER);
+        if self.recovery.has_begun() {
+            self.upkeep.drop_membership_changes();
+        }
+        self.upkeep.drop_unsafe_requests(&self.hosts, leader_id, leader);
+        let Some(Request { node, operation }) = self.upkeep.next().cloned() else {
             return false;
         };
         let request = operation.aimed_at(leader_id).unwrap_or(operation);
 
-        self.upkeep.attempts += 1;
-        let leader = self
-            .operator_target(Fault::TO_LEADER)
-            .map(|n| LeaderInTerm { n, term: self.hosts[n].view.term });
+        let leader = leader.map(|n| LeaderInTerm { n, term: self.hosts[n].view.term });
         let accepted = self.operate(node, &request);
         self.watch.note(|| format!("an operator asks for {request:?}: {accepted}"));
 
-        if accepted || self.upkeep.attempts >= ATTEMPTS_MAX {
-            self.upkeep.requests.pop_front();
-            self.upkeep.attempts = 0;
-        }
+        self.upkeep.on_attempt(accepted);
         self.monitors.borrow_mut().healthy.on_request(self, &request, accepted, leader);
         true
-    }
-
-    /// Returns whether the voters after `request` would still form a quorum without the nodes that
-    /// are faulty or lost. Returns `true` if no leader is running.
-    pub(crate) fn leaves_a_quorum(&self, request: &Operation) -> bool {
-        let Some(leader) = self.operator_target(Fault::TO_LEADER) else { return true };
-        let request = request.unconditional();
-        let leaving = match request {
-            Operation::Remove { member }
-            | Operation::Demote { member }
-            | Operation::ToWitness { member } => Some(*member),
-            _ => None,
-        };
-        let voters = match request {
-            Operation::ReplaceVoters { voters, .. } => voters.clone(),
-            _ => self.hosts[leader].view.voters.iter().map(|node| node.0).collect(),
-        };
-
-        let remaining = voters.iter().filter(|voter| Some(**voter) != leaving);
-        let cannot_work = |n: usize| self.hosts[n].condition.unrepaired || self.hosts[n].is_lost();
-        let unrepaired = |id: &&u64| self.node_at(**id).is_some_and(cannot_work);
-        let lost = remaining.clone().filter(unrepaired).count();
-        let total = remaining.count();
-        lost == 0 || 2 * (total - lost) > total
     }
 
     /// Boots a copy of each idle node from its disk, and checks that the copy recovers the same

@@ -10,7 +10,6 @@ use raft_core::{LogIndex, NodeId, ReadLevel, Role};
 
 use super::{Halt, PlayResult, Player, host_index};
 use crate::{
-    oracle::Observation,
     schedule::script_fields::{self, ScriptedCall},
     units::Ns,
     workload::{
@@ -20,10 +19,7 @@ use crate::{
     },
     world::{
         Event,
-        clients::{
-            client::Client,
-            history::{ClientResult, Request, RequestBody, Response},
-        },
+        clients::history::{ClientResult, Request, RequestBody, Response},
     },
 };
 
@@ -120,9 +116,9 @@ impl Player<'_, '_> {
                 let view = &self.world.hosts[host_index(id)].view;
                 let client = clients.get(&(id, view.term));
                 let is_pending = client
-                    .is_some_and(|client: &usize| self.world.clients[*client].pending.is_some());
+                    .is_some_and(|client: &usize| self.world.clients.pending(*client).is_some());
                 if self.is_up(host_index(id)) && view.role == Role::Leader && !is_pending {
-                    clients.insert((id, view.term), self.world.probe_client());
+                    clients.insert((id, view.term), self.world.clients.probe());
                     self.request(id, vec![RequestSpec::default()])?;
                 }
             }
@@ -158,9 +154,7 @@ impl Player<'_, '_> {
     fn invoke(&mut self, n: usize, spec: RequestSpec) -> Request {
         let RequestSpec { call, how, with, least, size } = spec;
         let world = &mut *self.world;
-        let client = world.probe_client();
-        world.clients.insert(client, Client::new(Vec::new(), world.next_process));
-        world.next_process += 1;
+        let client = world.clients.add();
 
         let op = world.history.len();
         let call = call.unwrap_or(Call::Put { key: KEY, value: FIRST_VALUE + op });
@@ -173,9 +167,7 @@ impl Player<'_, '_> {
         };
 
         world.invoke(client, call, how, with);
-        if let Some(operation) = &mut world.clients[client].pending {
-            operation.waiting = true;
-        }
+        world.clients.await_response(client);
         Request { client: client as u32, attempt: 0, op, node: n as u8, body, with }
     }
 
@@ -190,17 +182,14 @@ impl Player<'_, '_> {
         if !matches!(response.result, ClientResult::Refused(_) | ClientResult::Superseded) {
             self.world.on_response(response);
             // A client may decide to repeat a write whose outcome is unknown.
-            self.world.clients[client].extra.clear();
+            self.world.clients.cancel_repeats(client);
             return;
         }
 
-        let operation = self.world.clients[client].pending.take();
-        if operation.is_some() {
+        if self.world.clients.pending(client).is_some() {
             let kind = if self.world.history.is_read(op) { "read" } else { "proposal" };
             self.print(vec![format!("n{} rejected a {kind}", response.node + 1)]);
-            self.world.watch.note(|| format!("operation {op} refused for certain"));
-            self.world.history.exclude(op);
-            self.world.watch.see(Observation::OpRefused { op });
+            self.world.withdraw(client);
         }
     }
 }

@@ -47,7 +47,7 @@ impl Player<'_, '_> {
         let cut = core::mem::take(&mut world.script.cut);
         if !cut.is_empty() {
             let links = cut.iter().map(|(from, to)| (*from as u8 - 1, *to as u8 - 1));
-            let number = world.net.cuts.begin(&mut world.net.links, links.collect(), 0);
+            let number = world.net.partition(links.collect(), false);
             delay(outage_max, Class::World, Event::CutEnds { number });
         }
 
@@ -67,12 +67,12 @@ impl Player<'_, '_> {
 
             schedule_pending_writes(world, n);
             world.hosts[n].paused_until = world.hosts[n].paused_until.min(latest);
-            world.hosts[n].cancel_timer();
+            world.hosts[n].timer.cancel();
             world.arm_timer(n);
         }
 
-        for (state, client) in world.clients.iter().zip(0..) {
-            if state.pending.is_some() {
+        for client in 0..world.clients.count() as u32 {
+            if world.clients.pending(client as usize).is_some() {
                 delay(outage_max, Class::Client, Event::ClientTimeout { client, attempt: 0 });
             }
         }

@@ -186,7 +186,7 @@ impl Player<'_, '_> {
         self.world.script.cut.clear();
         self.world.watch.field("cut", || json!([]));
 
-        self.world.net.links.unclog();
+        self.world.net.unclog();
         for (_, event) in self.agenda.take(|event| matches!(event, Event::Deliver(_))) {
             let Event::Deliver(flight) = event else { continue };
             self.resume_flight(flight, self.world.watch.now);

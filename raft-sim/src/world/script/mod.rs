@@ -196,7 +196,7 @@ impl World<'_> {
         if can_continue {
             player.hand_over();
         } else {
-            self.stage = Stage::Over;
+            self.phases.enter(Stage::Over);
         }
     }
 
@@ -229,7 +229,7 @@ impl<'w, 's> Player<'w, 's> {
         let server = Server { auto_disk: scenario.setup.auto_disk, ..Server::default() };
         Self {
             fates: core::mem::replace(&mut world.fates, calm),
-            scheduled_clients: world.probe_client(),
+            scheduled_clients: world.clients.probe(),
             servers: vec![server; world.hosts.len()],
             world,
             scenario,

@@ -7,7 +7,7 @@ use raft_json::json;
 use super::{Halt, PlayResult, Player, host_index, support};
 use crate::{
     schedule::{Fault, Operation, TimedFault, script_fields},
-    world::{Event, World},
+    world::Event,
 };
 
 impl Player<'_, '_> {
@@ -51,16 +51,15 @@ impl Player<'_, '_> {
     pub(super) fn inject(&mut self, kind: &str, fields: &Fields) -> PlayResult {
         let fault = script_fields::fault(kind, fields).map_err(Halt::Failed)?;
         let timed = TimedFault { id: self.world.watch.events, at_ns: self.world.watch.now, fault };
-        let missed = |world: &World<'_>| world.axes.iter().map(|axis| axis.refused).sum::<u64>();
 
-        let missed_before = missed(self.world);
+        let missed_before = self.world.faults.refused();
         self.with_work(|player| {
             player.world.event_code = Event::Fault { at: 0 }.code();
             player.world.inject(&timed);
             player.end_event()
         })?;
 
-        if missed(self.world) > missed_before {
+        if self.world.faults.refused() > missed_before {
             let why = "the fault does not apply now, for example because its node is down or there \
                        is no leader";
             return Err(Halt::NoMatch(why.to_owned()));

@@ -1,0 +1,109 @@
+//! The faults that wait for a moment of the protocol, in the world of messages and in that of bytes.
+
+use raft_core::NodeId;
+
+use crate::{
+    schedule::{
+        Fault,
+        strike::{Moment, Strike},
+    },
+    units::Ns,
+};
+
+/// A fault that is waiting for its trigger.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TriggeredFault {
+    pub(crate) moment: Moment,
+    /// The id of the node on which the trigger must occur, or [`Fault::ANY_NODE`].
+    pub(crate) node: u64,
+    pub(crate) after_outputs: u64,
+    pub(crate) strike: Strike,
+    pub(crate) for_ns: Ns,
+}
+
+impl TriggeredFault {
+    const fn applies_to(&self, node: NodeId) -> bool {
+        self.node == Fault::ANY_NODE || self.node == node.0
+    }
+
+    /// Returns how many outputs of the triggering step are executed before the fault. All of them
+    /// are if the fault is not a crash.
+    pub(crate) fn outputs_left(&self) -> usize {
+        match self.strike {
+            Strike::Kill | Strike::PowerLoss | Strike::PowerLossOfAll => {
+                usize::try_from(self.after_outputs).unwrap_or(usize::MAX)
+            }
+            Strike::CutOff | Strike::OldMessages | Strike::Rush => usize::MAX,
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Waiting {
+    fault: TriggeredFault,
+    /// The node whose disk will crash at the fault's moment.
+    reserved_for: Option<NodeId>,
+}
+
+/// The armed faults, in the order in which they were armed.
+#[derive(Debug, Default)]
+pub(crate) struct Triggers {
+    waiting: Vec<Waiting>,
+}
+
+impl Triggers {
+    pub(crate) fn arm(&mut self, fault: TriggeredFault) {
+        self.waiting.push(Waiting { fault, reserved_for: None });
+    }
+
+    /// Returns whether no fault is armed.
+    pub(crate) const fn is_idle(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    /// Cancels all armed faults.
+    pub(crate) fn disarm(&mut self) {
+        self.waiting.clear();
+    }
+
+    /// Removes and returns the first fault for `node` whose moment `occurs`.
+    pub(crate) fn take(
+        &mut self,
+        node: NodeId,
+        occurs: impl Fn(Moment) -> bool,
+    ) -> Option<TriggeredFault> {
+        let is_due =
+            |Waiting { fault, .. }: &Waiting| fault.applies_to(node) && occurs(fault.moment);
+        let first = self.waiting.iter().position(is_due)?;
+        Some(self.waiting.remove(first).fault)
+    }
+
+    /// Reserves the first unreserved fault that waits for `moment`, and returns that fault. Does
+    /// nothing if the fault does not apply to `node`, or if `node` already has a reservation.
+    ///
+    /// A file system reaches some moments in the middle of a job, so its crash is arranged in advance.
+    #[cfg_attr(not(feature = "runtime"), allow(dead_code, reason = "only files need this"))]
+    pub(crate) fn reserve(&mut self, node: NodeId, moment: Moment) -> Option<TriggeredFault> {
+        if self.waiting.iter().any(|waiting| waiting.reserved_for == Some(node)) {
+            return None;
+        }
+
+        let is_free = |waiting: &&mut Waiting| {
+            waiting.fault.moment == moment && waiting.reserved_for.is_none()
+        };
+        let first = self.waiting.iter_mut().find(is_free)?;
+        if !first.fault.applies_to(node) {
+            return None;
+        }
+
+        first.reserved_for = Some(node);
+        Some(first.fault)
+    }
+
+    /// Removes and returns the fault that is reserved for `node`.
+    #[cfg_attr(not(feature = "runtime"), allow(dead_code, reason = "only files need this"))]
+    pub(crate) fn take_reserved(&mut self, node: NodeId) -> Option<TriggeredFault> {
+        let at = self.waiting.iter().position(|waiting| waiting.reserved_for == Some(node))?;
+        Some(self.waiting.remove(at).fault)
+    }
+}
