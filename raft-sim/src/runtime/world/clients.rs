@@ -12,7 +12,7 @@ use raft_core::{LogPosition, NodeId, ReadLevel, Term, client::SessionEnd, rsm::S
 use raft_runtime::{Admin, Call, Error, Handle, Health, Result, Runtime, Session};
 
 use super::{
-    operator::BackupFile,
+    operator_notes::BackupFile,
     settings::Sizes,
     tasks::{Duty, Tasks},
 };

@@ -5,17 +5,58 @@
 
 use raft_core::LogIndex;
 
-use super::{World, damage::Damage, host_of};
+use super::{World, damage::Damage, host_of, view::ClusterView};
 use crate::{
     oracle::{Phase, coverage::Point, servers},
     runtime::{Application, fs::choices},
+    schedule::plan::Plan,
     units::Ns,
 };
+
+impl ClusterView<'_> {
+    /// Returns the hosts of the voters, if each committed entry is certain to be on two of their disks for
+    /// the rest of the run.
+    fn voters_with_every_copy(&self, plan: &Plan) -> Option<Vec<usize>> {
+        let configuration = self.settled_configuration()?;
+        let voters = configuration.voters();
+        let is_stable = !plan.members_change()
+            && !configuration.is_joint()
+            && voters.len() >= 2.max(plan.voters as usize);
+
+        let has_every_copy = |host: &usize| {
+            let server = &self.servers[*host];
+            let is_whole = server.damage.as_ref().is_none_or(|damage| damage.has_only_payloads);
+            let is_replaced = server.replacement.is_lost()
+                || server.is_being_repaired
+                || server.replacement.is_removal_requested();
+            is_whole
+                && !is_replaced
+                && server.incarnation.is_some()
+                && server.has_its_role(configuration)
+                && !configuration.is_witness(server.id)
+        };
+
+        let hosts: Vec<usize> = voters.iter().copied().map(host_of).collect();
+        (is_stable && hosts.iter().all(has_every_copy)).then_some(hosts)
+    }
+
+    /// Returns whether no member has corrupt entries left. Those of a named group may belong to a replica
+    /// that does not run.
+    pub(super) fn have_members_repaired_their_entries(&self) -> bool {
+        !self.groups.is_empty()
+            || self.members().into_iter().all(|host| !self.servers[host].awaits_entries)
+    }
+}
 
 impl<A: Application> World<'_, A> {
     /// Returns whether any entry has been corrupted. The affected servers stay down for up to `down_ns`.
     pub(super) fn corrupt_entries(&mut self, word: u64, down_ns: Ns) -> bool {
-        let Some(voters) = self.voters_with_every_copy() else { return false };
+        if !self.phases.is_in(Phase::Chaos) {
+            return false;
+        }
+        let Some(voters) = self.cluster().voters_with_every_copy(&self.schedule.plan) else {
+            return false;
+        };
         let random = &mut choices(word);
         let spared = random.below(voters.len() as u64 + 1) as usize;
         let count = self.servers.len() as u64;
@@ -29,7 +70,7 @@ impl<A: Application> World<'_, A> {
             server.damage.get_or_insert_with(Damage::of_payloads);
 
             corrupted += 1;
-            self.has_disk_faults = true;
+            self.servers.note_disk_fault();
             self.note(|| description);
             // A running server has most entries in memory, and finds the damage only with its scrub.
             let down_ns = random.between(0, down_ns);
@@ -46,33 +87,6 @@ impl<A: Application> World<'_, A> {
         corrupted > 0
     }
 
-    /// Returns the hosts of the voters, if each committed entry is certain to be on two of their disks for
-    /// the rest of the run.
-    fn voters_with_every_copy(&self) -> Option<Vec<usize>> {
-        let plan = &self.schedule.plan;
-        let configuration = self.settled_configuration()?;
-        let voters = configuration.voters();
-        let is_stable = self.phase == Some(Phase::Chaos)
-            && !plan.members_change()
-            && !configuration.is_joint()
-            && voters.len() >= 2.max(plan.voters as usize);
-
-        let has_every_copy = |host: &usize| {
-            let server = &self.servers[*host];
-            let is_whole = server.damage.as_ref().is_none_or(|damage| damage.has_only_payloads);
-            let is_replaced =
-                server.is_lost || server.is_being_repaired || server.is_removal_requested;
-            is_whole
-                && !is_replaced
-                && server.incarnation.is_some()
-                && server.has_its_role(configuration)
-                && !configuration.is_witness(server.id)
-        };
-
-        let hosts: Vec<usize> = voters.iter().copied().map(host_of).collect();
-        (is_stable && hosts.iter().all(has_every_copy)).then_some(hosts)
-    }
-
     pub(super) fn on_corrupt_entries_noticed(&mut self, host: usize) {
         let server = &mut self.servers[host];
         server.awaits_entries = true;
@@ -81,12 +95,5 @@ impl<A: Application> World<'_, A> {
         self.record(servers::check_corruption(id, is_damaged, || {
             format!("{id} reports corrupt entries")
         }));
-    }
-
-    /// Returns whether no member has corrupt entries left. Those of a named group may belong to a replica
-    /// that does not run.
-    pub(super) fn have_members_repaired_their_entries(&self) -> bool {
-        !self.groups.is_empty()
-            || self.members().into_iter().all(|host| !self.servers[host].awaits_entries)
     }
 }

@@ -62,6 +62,28 @@ impl Damage {
             self.rollback = Some(Rollback::Hidden);
         }
     }
+
+    /// Records a corruption of `file`. `has_lost_power` specifies whether the server has lost power
+    /// since its node last started.
+    fn add(&mut self, kind: Corruption, file: &str, has_lost_power: bool) {
+        self.has_only_payloads = false;
+        let is_rollback = matches!(kind, Corruption::LostWrite | Corruption::Older);
+        if is_rollback {
+            self.rollback.get_or_insert(Rollback::Detectable);
+            if has_lost_power {
+                self.on_power_loss();
+            }
+        }
+
+        // The prefixes include files such as `MEMBERS.new`, which a rename puts in place.
+        self.has_damaged_log |= file.starts_with("journal");
+        self.has_damaged_members |= file.starts_with("MEMBERS");
+        self.has_damaged_format |= file.starts_with("FORMAT");
+        self.has_older_manifest |= is_rollback && file.starts_with("MANIFEST");
+        if self.has_damaged_log && self.has_older_manifest {
+            self.rollback = Some(Rollback::Hidden);
+        }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -94,7 +116,7 @@ impl Server {
             && self.file_names().is_ok_and(|names| names.is_empty())
     }
 
-    pub(super) fn may_have_lost_record(&self) -> bool {
+    fn may_have_lost_record(&self) -> bool {
         let has_record =
             self.file_names().is_ok_and(|names| names.iter().any(|name| name == "MEMBERS"));
         !has_record || self.damage.as_ref().is_some_and(|damage| damage.has_damaged_members)
@@ -127,6 +149,53 @@ impl Server {
                 && configuration.is_witness(self.id) == is_witness
         })
     }
+
+    /// Corrupts a file, after which the server must get its `role` back. Returns a description of the
+    /// corruption, unless no file is suitable.
+    pub(super) fn corrupt(
+        &mut self,
+        kind: Corruption,
+        role: Option<MemberRole>,
+        word: u64,
+    ) -> Option<String> {
+        let corrupted = self.disk.corrupt(kind, word)?;
+        if self.role.is_none() && !self.replacement.is_lost() {
+            self.role = role;
+        }
+
+        self.damage.get_or_insert_default().add(kind, &corrupted.file, self.has_lost_power);
+        Some(corrupted.description)
+    }
+
+    /// Looks for a report of corruption in a line of the server's log, or in the reason for its exit.
+    pub(super) fn read_damage_report(&mut self, line: &str) {
+        if let Some(damage) = &mut self.damage
+            && let Some((file, _)) =
+                line.split_once(" is damaged: ").or(line.split_once("founding: the backup "))
+        {
+            damage.is_reported |= file.split('/').nth(1) == Some(&self.id.to_string())
+                && !file.starts_with("the vote of");
+        }
+    }
+
+    /// Returns whether the data directory may have gone back without a trace.
+    pub(super) fn may_be_rolled_back(&self) -> bool {
+        let damage = self.damage.as_ref();
+        damage.is_some_and(|damage| damage.rollback == Some(Rollback::Hidden))
+    }
+
+    /// Records that the server has noticed damage when the cluster's highest commit index was `commit`.
+    fn on_damage_noticed(&mut self, commit: LogIndex) {
+        self.is_being_repaired = true;
+        self.awaits_entries = false;
+        if let Some(damage) = &mut self.damage {
+            damage.noticed_at.get_or_insert(commit);
+        }
+
+        if self.replacement.awaits_removal() && self.may_have_lost_record() {
+            self.replacement.on_early_damage();
+        }
+    }
 }
 
 impl<A: Application> World<'_, A> {
@@ -146,12 +215,16 @@ impl<A: Application> World<'_, A> {
         let is_repeated = self.servers[host].is_being_repaired;
         let is_risked = !self.groups.spares_hosts && (word >> 40).is_multiple_of(risked_one_in);
         let is_chosen = is_tolerated || is_repeated || is_risked;
-        if self.phase != Some(Phase::Chaos) || !is_chosen || self.highest_commit == LogIndex::ZERO {
+        if !self.phases.is_in(Phase::Chaos)
+            || !is_chosen
+            || self.servers.highest_commit() == LogIndex::ZERO
+        {
             return false;
         }
 
         let id = self.servers[host].id;
         let role = self
+            .cluster()
             .settled_configuration()
             .filter(|members| {
                 members.is_member(id) && !members.is_joint() && !self.is_operator_busy()
@@ -163,6 +236,19 @@ impl<A: Application> World<'_, A> {
 
         let kind = Corruption::ALL[(word >> 48) as usize % Corruption::ALL.len()];
         self.corrupt_file(host, kind, role, word)
+    }
+
+    /// Corrupts a file of the server on `host`, which must then get its `role` back.
+    fn corrupt_file(
+        &mut self,
+        host: usize,
+        kind: Corruption,
+        role: Option<MemberRole>,
+        word: u64,
+    ) -> bool {
+        let Some(description) = self.servers.corrupt(host, kind, role, word) else { return false };
+        self.note(|| description);
+        true
     }
 
     /// In some focused runs, corrupts one of the directories that a restore has just written.
@@ -177,70 +263,14 @@ impl<A: Application> World<'_, A> {
         }
     }
 
-    /// Corrupts a file of the server on `host`, which must then get its `role` back.
-    fn corrupt_file(
-        &mut self,
-        host: usize,
-        kind: Corruption,
-        role: Option<MemberRole>,
-        word: u64,
-    ) -> bool {
-        let server = &mut self.servers[host];
-        let Some(corrupted) = server.disk.corrupt(kind, word) else { return false };
-        if server.role.is_none() && !server.is_lost {
-            server.role = role;
-        }
-
-        let damage = server.damage.get_or_insert_default();
-        damage.has_only_payloads = false;
-        let is_rollback = matches!(kind, Corruption::LostWrite | Corruption::Older);
-        if is_rollback {
-            damage.rollback.get_or_insert(Rollback::Detectable);
-            if server.has_lost_power {
-                damage.on_power_loss();
-            }
-        }
-
-        // The prefixes include files such as `MEMBERS.new`, which a rename puts in place.
-        let file = &corrupted.file;
-        damage.has_damaged_log |= file.starts_with("journal");
-        damage.has_damaged_members |= file.starts_with("MEMBERS");
-        damage.has_damaged_format |= file.starts_with("FORMAT");
-        damage.has_older_manifest |= is_rollback && file.starts_with("MANIFEST");
-        if damage.has_damaged_log && damage.has_older_manifest {
-            damage.rollback = Some(Rollback::Hidden);
-        }
-
-        self.has_disk_faults = true;
-        self.has_arbitrary_damage = true;
-        self.note(|| corrupted.description);
-        true
-    }
-
-    /// Looks for a report of corruption in a line of a server's log, or in the reason for its exit.
-    pub(super) fn read_log(&mut self, host: usize, line: &str) {
-        let Some(server) = self.servers.get_mut(host) else { return };
-        if let Some(damage) = &mut server.damage
-            && let Some((file, _)) =
-                line.split_once(" is damaged: ").or(line.split_once("founding: the backup "))
-        {
-            damage.is_reported |= file.split('/').nth(1) == Some(&server.id.to_string())
-                && !file.starts_with("the vote of");
-        }
-    }
-
     /// Checks that the server on `host`, which considers itself damaged, is right.
     pub(super) fn on_damage_noticed(&mut self, host: usize, claim: impl FnOnce() -> String) {
+        let commit = self.servers.highest_commit();
         let server = &mut self.servers[host];
         let id = server.id;
         let is_damaged = server.damage.is_some();
-        server.is_being_repaired = true;
-        server.awaits_entries = false;
-        if let Some(damage) = &mut server.damage {
-            damage.noticed_at.get_or_insert(self.highest_commit);
-        }
+        server.on_damage_noticed(commit);
 
-        self.note_early_damage(host);
         self.groups.on_repair(host);
         self.record(servers::check_corruption(id, is_damaged, claim));
     }
@@ -254,12 +284,12 @@ impl<A: Application> World<'_, A> {
         let is_reported = damage.as_ref().is_some_and(|damage| damage.is_reported);
 
         // A rollback to the time before the first start leaves an empty directory.
-        if noticed_at.is_none() && self.may_be_rolled_back(host) {
+        if noticed_at.is_none() && self.servers[host].may_be_rolled_back() {
             self.excuse_rollback(id, "its incarnation is gone");
         } else {
             let claim = || format!("{id} started with a new incarnation");
             self.record(servers::check_corruption(id, is_damaged, claim));
-            self.record(servers::check_repair(id, noticed_at, self.highest_commit));
+            self.record(servers::check_repair(id, noticed_at, self.servers.highest_commit()));
             if noticed_at.is_some() {
                 self.record(servers::check_damage_report(id, is_reported));
             }
@@ -270,17 +300,11 @@ impl<A: Application> World<'_, A> {
         self.forget_disk(host);
     }
 
-    /// Returns whether the directory on `host` may have gone back without a trace.
-    pub(super) fn may_be_rolled_back(&self, host: usize) -> bool {
-        let damage = self.servers[host].damage.as_ref();
-        damage.is_some_and(|damage| damage.rollback == Some(Rollback::Hidden))
-    }
-
     /// Notes which servers have recovered from their damage.
     pub(super) fn track_repairs(&mut self) {
         for host in 0..self.servers.len() {
             let is_ready =
-                self.node(host).is_some_and(|node| node.can_vote() && node.commit().0 > 0);
+                self.hosts[host].node().is_some_and(|node| node.can_vote() && node.commit().0 > 0);
             let server = &mut self.servers[host];
             if !is_ready || server.suspect.is_some() {
                 continue;

@@ -2,7 +2,7 @@
 
 use raft_core::{EntryKind, Input, NodeId, Options, Output, Role};
 
-use super::{Event, World, choose, mistakes::Misconfiguration, tasks::Duty};
+use super::{Event, World, choose, mistakes::Misconfiguration, partitions::links_of, tasks::Duty};
 use crate::{
     oracle::Phase,
     runtime::{Application, fs::Failure, stream::Link},
@@ -13,40 +13,11 @@ use crate::{
         strike::{Hanging, Moment, Strike},
     },
     units::Ns,
-    world::net::partition::all_links_of,
+    world::TriggeredFault,
 };
 
 /// The code of a fault's event in the digest.
 const FAULT_EVENT_CODE: u64 = 9;
-
-/// A fault that waits for its moment.
-#[derive(Clone, Copy)]
-pub(super) struct Trigger {
-    moment: Moment,
-    /// The host on which the moment must occur, or `None` for any host.
-    host: Option<usize>,
-    pub(super) after_outputs: u64,
-    strike: Strike,
-    for_ns: Ns,
-    /// The host whose disk will crash at this trigger's moment.
-    armed_on: Option<usize>,
-}
-
-impl Trigger {
-    fn applies_to(&self, host: usize) -> bool {
-        self.host.is_none_or(|wanted| wanted == host)
-    }
-
-    /// Returns how many actions of the triggering turn are carried out before the fault.
-    pub(super) const fn actions_before(self) -> usize {
-        match self.strike {
-            Strike::Kill | Strike::PowerLoss | Strike::PowerLossOfAll => {
-                self.after_outputs as usize
-            }
-            _ => usize::MAX,
-        }
-    }
-}
 
 /// Returns the moment that occurs if a node acts on `input`.
 pub(super) const fn moment_of_input(input: &Input) -> Option<Moment> {
@@ -81,24 +52,15 @@ const fn host_of(node: u64) -> usize {
 }
 
 impl<A: Application> World<'_, A> {
-    pub(super) fn count_fault(&mut self, axis: AxisId, is_applied: bool) {
-        let count = &mut self.stats.axes[axis as usize];
-        if is_applied {
-            count.injected += 1;
-        } else {
-            count.refused += 1;
-        }
-    }
-
     pub(super) fn on_fault(&mut self, timed: &TimedFault) {
         if matches!(timed.fault, Fault::Upkeep { .. }) {
-            self.upkeep_left -= 1;
-        } else if self.phase != Some(Phase::Chaos) {
+            self.phases.on_upkeep_started();
+        } else if !self.phases.is_in(Phase::Chaos) {
             return;
         }
 
         self.watch.begin(FAULT_EVENT_CODE, "fault", 0);
-        let aimed = timed.fault.aimed_at(self.leader().map(|host| host as u64 + 1));
+        let aimed = timed.fault.aimed_at(self.cluster().leader().map(|host| host as u64 + 1));
         self.watch.field("fault", || raft_json::json!(aimed.as_ref().unwrap_or(&timed.fault)));
         self.watch.end();
 
@@ -108,7 +70,7 @@ impl<A: Application> World<'_, A> {
             None => Some((timed.fault.axis_if_missed(), false)),
         };
         if let Some((axis, is_applied)) = outcome {
-            self.count_fault(axis, is_applied);
+            self.faults.count(axis, is_applied);
             if !is_applied {
                 self.note(|| "this is not possible at the moment, so nothing happens".to_owned());
             }
@@ -120,8 +82,8 @@ impl<A: Application> World<'_, A> {
     fn inject(&mut self, fault: &Fault, word: u64) -> Option<(AxisId, bool)> {
         Some(match *fault {
             Fault::Cut { ref links, for_ns, drop_inflight, .. } => {
-                let links = match self.leader() {
-                    Some(leader) if links.is_empty() => self.links_of(leader, self.servers.len()),
+                let links = match self.cluster().leader() {
+                    Some(leader) if links.is_empty() => links_of(leader, self.servers.len()),
                     _ => links.iter().map(|(from, to)| (host_of(*from), host_of(*to))).collect(),
                 };
                 // A stream loses nothing in the middle, so a loss kills the whole connection.
@@ -158,8 +120,11 @@ impl<A: Application> World<'_, A> {
                 (AxisId::DiskLatency, self.stall(host_of(node), Some(what), for_ns))
             }
             Fault::Operate { node, ref what } | Fault::Upkeep { node, ref what } => {
-                let host =
-                    if node == Fault::TO_LEADER { self.leader() } else { Some(host_of(node)) };
+                let host = if node == Fault::TO_LEADER {
+                    self.cluster().leader()
+                } else {
+                    Some(host_of(node))
+                };
                 (what.axis(), host.is_some_and(|host| self.on_operation(host, what, word)))
             }
             Fault::Relevel { node, level, down_ns, .. } => (
@@ -179,14 +144,7 @@ impl<A: Application> World<'_, A> {
                 (AxisId::Poison, self.client_ledger().lock().breaking.insert(NodeId(node)))
             }
             Fault::AtMoment { moment, node, after_outputs, strike, for_ns } => {
-                self.triggers.push(Trigger {
-                    moment,
-                    host: if node == Fault::ANY_NODE { None } else { Some(host_of(node)) },
-                    after_outputs,
-                    strike,
-                    for_ns,
-                    armed_on: None,
-                });
+                self.triggers.arm(TriggeredFault { moment, node, after_outputs, strike, for_ns });
                 return None;
             }
             Fault::Incident { node, what, for_ns } => {
@@ -200,7 +158,7 @@ impl<A: Application> World<'_, A> {
     fn change_version(&mut self, host: usize, is_upgrade: bool, down_ns: Ns) -> bool {
         // Until its first command, the cluster may still start at the new version.
         let has_version = self.ledger.lock().first_version().is_some();
-        if !is_upgrade && (self.is_version_raised || !has_version) {
+        if !is_upgrade && (self.servers.is_version_raised() || !has_version) {
             return false;
         }
 
@@ -219,7 +177,7 @@ impl<A: Application> World<'_, A> {
             return;
         }
 
-        self.is_version_raised = true;
+        self.servers.raise_version();
         for host in voters..self.servers.len() {
             if !core::mem::replace(&mut self.servers[host].is_upgraded, true) {
                 self.shut_down(host, down_ns, None);
@@ -240,7 +198,7 @@ impl<A: Application> World<'_, A> {
             Operation::FailWrite => {
                 let failures = [Failure::Sync, Failure::Sync, Failure::Write, Failure::Read];
                 server.disk.fail(Some(failures[(word % 4) as usize]));
-                self.has_disk_faults = true;
+                self.servers.note_disk_fault();
             }
             Operation::Shutdown => return self.shut_down(host, self.sizes.round_ns / 2, None),
             _ => return self.operate(host, operation, word),
@@ -272,7 +230,7 @@ impl<A: Application> World<'_, A> {
                     }
                     Incident::KillClient if is_power_loss => self.power_off(client, for_ns),
                     Incident::KillClient => self.kill(client, for_ns),
-                    _ => self.cut(self.links_of(client, self.hosts.len()), for_ns),
+                    _ => self.cut(links_of(client, self.hosts.len()), for_ns),
                 };
             }
             Incident::Restart => return self.shut_down(host, for_ns, None),
@@ -340,14 +298,14 @@ impl<A: Application> World<'_, A> {
     /// Lets a write of the client on `host` through, and holds back the replies to that client or to its
     /// leader. That lasts until the connections have timed out, and sometimes the sessions too.
     pub(super) fn lose_replies(&mut self, host: usize, word: u64) {
-        if self.phase != Some(Phase::Chaos) {
+        if !self.phases.is_in(Phase::Chaos) {
             return;
         }
 
         let extra_ns = self.sizes.session_ttl_ns.saturating_mul(2) >> ((word >> 32) % 6);
         let for_ns = self.sizes.link_timeout_ns.saturating_add(extra_ns);
         let hits_leader = (word >> 48) & 1 == 0;
-        let receiver = match self.leader() {
+        let receiver = match self.cluster().leader() {
             Some(leader) if hits_leader => leader,
             _ => host,
         };
@@ -363,42 +321,19 @@ impl<A: Application> World<'_, A> {
         self.spawn_client(host, Duty::Calls, |client| client.watch_and_write(word, timeout_ns));
     }
 
-    pub(super) fn links_of(&self, host: usize, among: usize) -> Vec<(usize, usize)> {
-        all_links_of(host, among).into_iter().map(|(from, to)| (from.into(), to.into())).collect()
-    }
-
     /// Blocks `links` for a while. Returns whether there are any.
     pub(super) fn cut(&mut self, links: Vec<(usize, usize)>, for_ns: Ns) -> bool {
-        for &(from, to) in &links {
-            *self.cuts.entry((from, to)).or_default() += 1;
-            self.net.block(from as u64, to as u64);
-        }
+        self.partitions.cut(&links, &mut self.net);
 
         let has_links = links.iter().any(|(from, to)| from != to);
         self.push_after(for_ns, Event::Reconnect(links));
         has_links
     }
 
-    pub(super) fn reconnect(&mut self, links: &[(usize, usize)]) {
-        // Healing has ended the partitions of the schedule.
-        if self.phase != Some(Phase::Chaos) {
-            return;
-        }
-
-        for &(from, to) in links {
-            let Some(count) = self.cuts.get_mut(&(from, to)) else { continue };
-            *count -= 1;
-            if *count == 0 {
-                self.cuts.remove(&(from, to));
-                self.net.unblock(self.watch.now, from as u64, to as u64);
-            }
-        }
-    }
-
     /// Limits the bandwidth of all links of `host`, or lifts the limit.
     pub(super) fn throttle(&mut self, host: usize, bytes_per_second: Option<u64>) {
         let link = Link { bytes_per_second, buffer_bytes: 2 << 10, ..self.sizes.link };
-        for (from, to) in self.links_of(host, self.hosts.len()) {
+        for (from, to) in links_of(host, self.hosts.len()) {
             self.net.set_link_between(from as u64, to as u64, bytes_per_second.map(|_| link));
         }
     }
@@ -407,51 +342,26 @@ impl<A: Application> World<'_, A> {
     fn stall(&mut self, host: usize, part: Option<Hanging>, for_ns: Ns) -> bool {
         let end = self.now().saturating_add(for_ns);
         let Some(process) = &mut self.hosts[host].process else { return false };
-        let until = match part {
-            Some(Hanging::Disk) => &mut process.disk_hangs_until,
-            Some(Hanging::Machine) => &mut process.machine_hangs_until,
+        match part {
+            Some(part) => process.stalls.hang(part, end),
             None => {
                 self.net.pause(host as u64);
                 self.ledger.lock().excuse(host);
                 self.groups.excuse(host);
-                process.paused_at.get_or_insert(self.watch.now);
-                &mut process.paused_until
+                process.stalls.pause(self.watch.now, end);
             }
-        };
+        }
 
-        *until = end.max(*until);
         self.push_at(end, Event::Resume { host });
         true
-    }
-
-    /// Removes and returns the first trigger for `host` whose moment `occurs`.
-    pub(super) fn take_trigger(
-        &mut self,
-        host: usize,
-        occurs: impl Fn(Moment) -> bool,
-    ) -> Option<Trigger> {
-        let first = self
-            .triggers
-            .iter()
-            .position(|trigger| trigger.applies_to(host) && occurs(trigger.moment))?;
-        Some(self.triggers.remove(first))
     }
 
     /// Arranges for the disk on `host` to crash after its next file creation, if the first unarmed
     /// trigger for that moment applies to `host`.
     pub(super) fn arm_disk_trigger(&mut self, host: usize) {
-        if self.triggers.iter().any(|trigger| trigger.armed_on == Some(host)) {
-            return;
-        }
-
-        let is_free = |trigger: &&mut Trigger| {
-            trigger.moment == Moment::FileCreated && trigger.armed_on.is_none()
-        };
-        if let Some(trigger) = self.triggers.iter_mut().find(is_free)
-            && trigger.applies_to(host)
-        {
-            trigger.armed_on = Some(host);
-            self.servers[host].disk.crash_after_creation(trigger.after_outputs as u32);
+        let server = &self.servers[host];
+        if let Some(trigger) = self.triggers.reserve(server.id, Moment::FileCreated) {
+            server.disk.crash_after_creation(trigger.after_outputs as u32);
         }
     }
 
@@ -461,17 +371,15 @@ impl<A: Application> World<'_, A> {
             return false;
         }
 
-        match self.triggers.iter().position(|trigger| trigger.armed_on == Some(host)) {
-            Some(index) => {
-                let trigger = self.triggers.remove(index);
-                self.strike(host, trigger);
-            }
+        match self.triggers.take_reserved(self.servers[host].id) {
+            Some(trigger) => self.strike(host, trigger),
             None => _ = self.kill(host, 0),
         }
         true
     }
 
-    pub(super) fn strike(&mut self, host: usize, Trigger { moment, strike, for_ns, .. }: Trigger) {
+    pub(super) fn strike(&mut self, host: usize, fault: TriggeredFault) {
+        let TriggeredFault { moment, strike, for_ns, .. } = fault;
         let node = self.servers[host].id;
         self.begin_event("strike", host);
         self.watch.note(|| format!("{strike:?} strikes {node} at the moment {moment:?}"));
@@ -492,7 +400,7 @@ impl<A: Application> World<'_, A> {
                 AxisId::ClusterPowerLoss
             }
             Strike::CutOff => {
-                self.cut(self.links_of(host, self.hosts.len()), for_ns);
+                self.cut(links_of(host, self.hosts.len()), for_ns);
                 AxisId::Partition
             }
             // A stream delivers no message twice, but a reset makes the peers send them again.
@@ -501,6 +409,6 @@ impl<A: Application> World<'_, A> {
                 AxisId::Connections
             }
         };
-        self.count_fault(axis, true);
+        self.faults.count(axis, true);
     }
 }

@@ -26,8 +26,9 @@ impl<A: Application> World<'_, A> {
     pub(super) fn lose_volume(&mut self, host: usize) -> bool {
         // Servers whose initial peers have no data cannot tell this from their first start.
         let mut initial = self.servers[..self.schedule.plan.voters as usize].iter();
-        let is_noticeable =
-            initial.any(|peer| peer.id != self.servers[host].id && self.has_first_disk(peer.id));
+        let is_noticeable = initial.any(|peer| {
+            peer.id != self.servers[host].id && self.servers.has_first_disk(peer.id, &self.reporter)
+        });
         if !is_noticeable || !self.tolerates_loss_of(host) {
             return false;
         }
@@ -44,26 +45,28 @@ impl<A: Application> World<'_, A> {
 
         self.count(Point::StartedOnEmptyVolume);
         self.servers[host].start = start;
-        self.servers[host].is_held = false;
+        self.servers[host].replacement.release();
     }
 
     /// Deletes the directory of the running server on `host`. Its open files keep working.
     pub(super) fn delete_directory(&mut self, host: usize) -> bool {
-        if self.node(host).is_none() || !self.tolerates_loss_of(host) {
+        if self.hosts[host].node().is_none() || !self.tolerates_loss_of(host) {
             return false;
         }
 
         let server = &mut self.servers[host];
         server.disk.delete();
         server.damage.get_or_insert_default();
-        self.has_disk_faults = true;
+        self.servers.note_disk_fault();
         true
     }
 
     /// Restarts the server on `host` with wrong addresses, once it has stored the right ones.
     pub(super) fn swap_addresses(&mut self, host: usize, word: u64) -> bool {
         let peers: Vec<usize> = (0..self.servers.len()).filter(|peer| *peer != host).collect();
-        if peers.len() < 2 || self.node(host).is_none_or(|node| node.leader_hint().is_none()) {
+        if peers.len() < 2
+            || self.hosts[host].node().is_none_or(|node| node.leader_hint().is_none())
+        {
             return false;
         }
 
@@ -122,7 +125,7 @@ impl<A: Application> World<'_, A> {
     /// Lets a program that never reads connect to the server on `host`.
     pub(super) fn connect_by_mistake(&mut self, host: usize, word: u64) -> bool {
         let now = self.now();
-        if self.hosts[host].process.as_ref().is_none_or(|process| process.paused_until > now) {
+        if self.hosts[host].process.as_ref().is_none_or(|process| process.stalls.is_paused(now)) {
             return false;
         }
 

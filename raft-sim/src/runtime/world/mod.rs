@@ -4,6 +4,7 @@
 //! operator, then the clients that have a process of their own. The world carries out the actions of
 //! their engines on simulated disks and connections.
 
+mod alarm;
 mod clients;
 mod corrupt_entries;
 mod damage;
@@ -13,32 +14,47 @@ mod faults;
 mod goals;
 mod groups;
 mod help;
+mod jobs;
 mod mistakes;
 mod operator;
+mod operator_notes;
+mod partitions;
 mod phases;
 mod process;
 mod quorum;
 mod regions;
 mod rehearsal;
+mod replacement;
 mod reports;
 mod rollback;
+mod server_set;
 mod servers;
 mod settings;
+mod stalls;
 mod tapes;
 mod tasks;
 #[cfg(test)]
 mod tests;
+mod view;
 mod work;
 
-use core::cell::{Cell, RefCell};
-use std::{collections::BTreeMap, rc::Rc};
+use core::cell::RefCell;
 
 use raft_core::{LogIndex, NodeId};
 use raft_runtime::engine::Queue as WorkQueue;
 
 use self::{
-    clients::Script, faults::Trigger, groups::Groups, operator::BackupFile, process::Host,
-    rollback::OldCopy, servers::Server, settings::Sizes,
+    alarm::Alarm,
+    clients::Script,
+    groups::{GroupView, Groups},
+    operator_notes::OperatorNotes,
+    partitions::Partitions,
+    phases::Phases,
+    process::Host,
+    rollback::OldCopy,
+    server_set::Servers,
+    settings::Sizes,
+    view::ClusterView,
 };
 use super::{
     Application,
@@ -48,16 +64,18 @@ use super::{
 use crate::{
     fault::fates::Fates,
     oracle::{Checked, Defect, OracleLevel, OracleSetup, Oracles, Phase, Rule},
-    outcome::{FatesMet, LinHow, RunOptions, RunOutcome, RunStats, Verdict},
+    outcome::{FatesMet, LinHow, RunOptions, RunOutcome, RunStats},
     process::Promises,
-    schedule::{Schedule, plan::AxisId},
+    schedule::Schedule,
     tape::Reporter,
     units::Ns,
     world::{
+        Triggers,
         clock::Clock,
         observe::Watch,
         queue::{Class, Queue},
         refused,
+        tally::FaultCounts,
     },
 };
 
@@ -126,6 +144,8 @@ enum Event {
     PhaseLimit(Phase),
 }
 
+/// The complete state of one run. It is compiled for each application, so code that does not need
+/// the application's types belongs to one of its parts, or to [`ClusterView`].
 struct World<'a, A: Application> {
     application: &'a A,
     schedule: &'a Schedule,
@@ -133,43 +153,23 @@ struct World<'a, A: Application> {
     sizes: Sizes,
     fates: Fates,
     queue: Queue<Event>,
+    phases: Phases,
+
+    hosts: Vec<Host<'a, A>>,
+    servers: Servers,
+    groups: Groups,
+    operator_notes: OperatorNotes,
+
+    net: Net,
+    /// The time of the earliest [`Event::Network`] in the queue.
+    net_timer: Alarm,
+    partitions: Partitions,
+    triggers: Triggers,
+
     watch: Watch,
     reporter: Reporter,
     ledger: SharedLedger,
-    net: Net,
-    /// Whether faults continue until the time of healing even if all clients have finished.
-    until_heal: bool,
-    /// The time of the earliest [`Event::Network`] in the queue.
-    net_timer: Option<Ns>,
-    /// The number of partitions that cut each directed link.
-    cuts: BTreeMap<(usize, usize), u32>,
-    hosts: Vec<Host<'a, A>>,
-    /// The servers, which have the same indexes as their hosts.
-    servers: Vec<Server>,
-    groups: Groups,
-    triggers: Vec<Trigger>,
-    backup: Rc<RefCell<Option<BackupFile>>>,
-    /// Whether the latest membership change has been declined unless it is forced.
-    needs_force: Rc<Cell<bool>>,
-    /// Whether an operator has asked to raise the version, which forbids downgrades.
-    is_version_raised: bool,
-    /// The highest commit index that any node of the current cluster has had.
-    highest_commit: LogIndex,
-    /// The current phase, or `None` once the run is over.
-    phase: Option<Phase>,
-    /// The time by which the current phase must reach its goal.
-    limit_at: Ns,
-    /// The servers that stay partitioned after healing, until the others have made progress.
-    isolated: Vec<usize>,
-    /// Whether the operator has allowed fewer sessions than the clients need.
-    lacks_sessions: bool,
-    /// Whether some disk has been made to fail, or has been corrupted.
-    has_disk_faults: bool,
-    /// Whether a file has been corrupted at a random place, which may destroy the last copy of an entry.
-    has_arbitrary_damage: bool,
-    /// The number of operator requests after healing that are still to come.
-    upkeep_left: usize,
-    excused: Option<String>,
+    faults: FaultCounts,
     stats: RunStats,
 }
 
@@ -242,7 +242,6 @@ impl<'a, A: Application> World<'a, A> {
     fn new(application: &'a A, schedule: &'a Schedule, options: &'a RunOptions) -> Self {
         let fates = Fates::new(schedule, options.materialise);
         let sizes = Sizes::of(schedule, &fates);
-        let nodes = 1..=u64::from(schedule.plan.nodes());
         let hosts = create_hosts(schedule, &fates);
         let mut net = Net::new(fates.boot_seed(0, 0), sizes.link);
         net.regions = regions::routes(&schedule.plan.regions, schedule, &hosts);
@@ -257,25 +256,15 @@ impl<'a, A: Application> World<'a, A> {
             reporter: Reporter::new(LogIndex::ZERO),
             ledger: SharedLedger::new::<A::Machine>(options.trace),
             net,
-            until_heal: schedule.plan.until_heal,
-            net_timer: None,
-            cuts: BTreeMap::new(),
+            net_timer: Alarm::default(),
+            partitions: Partitions::default(),
             hosts,
-            servers: nodes.map(|id| Server::new(schedule, &fates, NodeId(id))).collect(),
+            servers: Servers::new(schedule, &fates),
             groups: Groups::new::<A>(schedule, &fates, options.trace),
-            triggers: Vec::new(),
-            backup: Rc::default(),
-            needs_force: Rc::default(),
-            is_version_raised: servers::old_servers(schedule).is_empty(),
-            highest_commit: LogIndex::ZERO,
-            phase: Some(Phase::Chaos),
-            limit_at: 0,
-            isolated: Vec::new(),
-            lacks_sessions: false,
-            has_disk_faults: false,
-            has_arbitrary_damage: false,
-            upkeep_left: 0,
-            excused: None,
+            triggers: Triggers::default(),
+            operator_notes: OperatorNotes::default(),
+            phases: Phases::new(),
+            faults: FaultCounts::default(),
             stats: RunStats::empty(),
             fates,
         }
@@ -283,6 +272,21 @@ impl<'a, A: Application> World<'a, A> {
 
     const fn now(&self) -> Ns {
         self.watch.now
+    }
+
+    fn cluster(&self) -> ClusterView<'_> {
+        ClusterView {
+            processes: &self.hosts,
+            servers: &self.servers,
+            groups: &self.groups,
+            partitions: &self.partitions,
+            phases: &self.phases,
+            now: self.now(),
+        }
+    }
+
+    fn group(&self, index: usize) -> GroupView<'_> {
+        self.cluster().group(index)
     }
 
     fn push_at(&mut self, at: Ns, event: Event) {
@@ -305,7 +309,7 @@ impl<'a, A: Application> World<'a, A> {
 
     /// Exchanges the time, the notes and the results of checks with the ledger.
     fn sync_ledger(&mut self) {
-        self.sync_group_ledgers();
+        self.groups.sync_ledgers(&mut self.watch);
         let mut ledger = self.ledger.lock();
         ledger.set_clock(self.watch.events.saturating_sub(1), self.watch.now);
         if let Some(notes) = &mut ledger.notes {
@@ -348,7 +352,7 @@ impl<'a, A: Application> World<'a, A> {
         let first = self.watch.events;
         let mut passed = first;
         let mut turns = 0;
-        while self.phase.is_some()
+        while self.phases.current().is_some()
             && self.now() < end
             && self.watch.violation.is_none()
             && (passed - first).max(turns / TURNS_PER_EVENT_MAX) < self.schedule.plan.events_max
@@ -372,9 +376,8 @@ impl<'a, A: Application> World<'a, A> {
 
     fn arm_network_timer(&mut self, now: Ns) {
         if let Some(deadline) = self.net.deadline()
-            && self.net_timer.is_none_or(|armed| deadline < armed)
+            && self.net_timer.arm(deadline)
         {
-            self.net_timer = Some(deadline);
             self.push_at(deadline.max(now), Event::Network);
         }
     }
@@ -386,13 +389,17 @@ impl<'a, A: Application> World<'a, A> {
             Event::WorkDone { host, boot, queue } => self.on_work_done(host, boot, queue),
             Event::Resume { host } => self.resume(host),
             Event::Start { host } => self.start(host),
-            Event::KillAgain { host, down_ns } if self.phase == Some(Phase::Chaos) => {
+            Event::KillAgain { host, down_ns } if self.phases.is_in(Phase::Chaos) => {
                 self.begin_event("kill-again", host);
                 self.kill(host, down_ns);
             }
             Event::KillAgain { .. } => {}
             Event::Fault(index) => self.on_fault(&self.schedule.faults[index]),
-            Event::Reconnect(links) => self.reconnect(&links),
+            Event::Reconnect(links) if self.phases.is_in(Phase::Chaos) => {
+                self.partitions.reconnect(&links, &mut self.net, self.watch.now);
+            }
+            // Healing has ended the partitions of the schedule.
+            Event::Reconnect(_) => {}
             Event::Unthrottle { host } => self.throttle(host, None),
             Event::Reconfigure { host } => self.reconfigure(host, None),
             Event::LoseReplies { host, word } => self.lose_replies(host, word),
@@ -463,11 +470,7 @@ impl<'a, A: Application> World<'a, A> {
 
     fn take_stats(&mut self) -> RunStats {
         let mut stats = core::mem::replace(&mut self.stats, RunStats::empty());
-        for (count, axis) in stats.axes.iter_mut().zip(AxisId::ALL) {
-            count.on = self.schedule.plan.has(*axis);
-        }
-        let drifting = self.schedule.drift_ppb.iter().filter(|ppb| **ppb != 0);
-        stats.axes[AxisId::Drift as usize].injected += drifting.count() as u64;
+        stats.axes = self.faults.summary(self.schedule);
 
         let ledger = self.client_ledger().lock();
         stats.ops = ledger.calls();
@@ -483,22 +486,14 @@ impl<'a, A: Application> World<'a, A> {
 
     fn finish(mut self) -> RunOutcome {
         // The replicas that are dropped now have not crashed.
-        self.groups.is_tracing = false;
+        self.groups.stop_tracing();
         self.end_processes();
         self.watch.digest.word(self.net.bytes_sent());
         self.watch.close();
         self.collect_counts();
 
-        let events_max = self.schedule.plan.events_max;
-        let verdict = if let Some(violation) = self.watch.violation.take() {
-            Verdict::Violation(violation)
-        } else if let Some(reason) = self.excused.take() {
-            Verdict::Excused(reason)
-        } else if self.phase.is_none() {
-            Verdict::Clean
-        } else {
-            Verdict::Inconclusive(format!("the run did not end within {events_max} events"))
-        };
+        let cut_off_at = self.phases.current().map(|_| self.schedule.plan.events_max);
+        let verdict = self.watch.take_verdict(self.phases.take_excuse(), cut_off_at);
         let stats = self.take_stats();
 
         let (applied, listed) = self.fates.applied();

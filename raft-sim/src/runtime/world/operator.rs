@@ -1,12 +1,9 @@
 //! The requests of the operator that the schedule contains. `help` has its reactions.
 
-use std::rc::Rc;
-
 use raft_core::{
-    ConfigAction, ConfigChange, Configuration, Input, LogIndex, Node, NodeId, Role,
-    TransferRequest, driver::NodeState,
+    ConfigAction, ConfigChange, Input, LogIndex, NodeId, TransferRequest, driver::NodeState,
 };
-use raft_runtime::{Admin, Call, Error, Limits, engine::Start, store::restore_into};
+use raft_runtime::{Admin, Call, engine::Start, store::restore_into};
 
 use super::{
     Event, World, choose, host_of, oracles,
@@ -28,14 +25,8 @@ use crate::{
 /// each index.
 const RESTORE_GAP: u64 = 20;
 
-/// The last backup that the operator has taken.
-pub(super) struct BackupFile {
-    pub(super) bytes: Vec<u8>,
-    pub(super) index: LogIndex,
-}
-
 /// Returns whether `action` can remove `node` from the members.
-fn removes(action: &ConfigAction, node: NodeId) -> bool {
+pub(super) fn removes(action: &ConfigAction, node: NodeId) -> bool {
     match action {
         ConfigAction::Remove { node: removed } => *removed == node,
         ConfigAction::ReplaceVoters { voters, .. } => !voters.contains(&node),
@@ -45,7 +36,7 @@ fn removes(action: &ConfigAction, node: NodeId) -> bool {
 
 impl<'a, A: Application> World<'a, A> {
     /// Returns the host of the operator.
-    pub(super) const fn operator(&self) -> usize {
+    pub(super) fn operator(&self) -> usize {
         self.servers.len()
     }
 
@@ -54,56 +45,16 @@ impl<'a, A: Application> World<'a, A> {
         self.caller(self.operator()).is_some_and(|caller| caller.tasks.has(Duty::Calls))
     }
 
-    /// Returns the node on `host`, if it is running.
-    pub(super) fn node(&self, host: usize) -> Option<&Node> {
-        self.hosts[host].process.as_ref()?.engine.node()
-    }
-
-    /// Returns the state of the server `id` as of its last step.
-    pub(super) fn node_of(&self, id: NodeId) -> Option<&NodeState> {
-        self.servers[host_of(id)].node()
-    }
-
-    /// Returns the host of the leader with the highest term.
-    pub(super) fn leader(&self) -> Option<usize> {
-        let term =
-            |host| self.node(host).filter(|node| node.role() == Role::Leader).map(Node::term);
-        let (_, host) =
-            (0..self.servers.len()).filter_map(|host| Some((term(host)?, host))).max()?;
-        Some(host)
-    }
-
-    /// Returns the leader's configuration, if it is committed and no log has an entry of a later term.
-    pub(super) fn settled_configuration(&self) -> Option<&Configuration> {
-        let leader = self.node(self.leader()?)?;
-        let mut others = self.servers.iter().filter_map(Server::node);
-        let is_current = others.all(|node| node.last.term <= leader.term());
-        let is_committed = leader.configuration_index() <= leader.commit();
-        (is_current && is_committed).then(|| leader.configuration_in_force_ref())
-    }
-
-    /// Returns whether `member` still has the disk that `configuration` expects, and has not reported
-    /// it as damaged.
-    pub(super) fn is_intact(&self, configuration: &Configuration, member: NodeId) -> bool {
-        let expected = configuration.incarnation(member);
-        self.servers.iter().any(|server| {
-            server.id == member
-                && !server.damage.as_ref().is_some_and(|damage| damage.is_reported)
-                && !(server.awaits_entries && self.has_arbitrary_damage)
-                && server.incarnation.is_some_and(|actual| expected.0 == 0 || actual == expected)
-        })
-    }
-
     /// Returns whether the member on `host` may lose its disk now: no change of the members is in
     /// progress, the named groups allow it, and a majority of the voters keeps its data.
     pub(super) fn tolerates_loss_of(&self, host: usize) -> bool {
-        let Some(configuration) = self.settled_configuration() else { return false };
+        let Some(configuration) = self.cluster().settled_configuration() else { return false };
         let id = self.servers[host].id;
         let voters = configuration.voters();
         let can_vote = |voter: &&NodeId| {
-            let node = self.node_of(**voter);
+            let node = self.servers.node_of(**voter);
             **voter != id
-                && self.is_intact(configuration, **voter)
+                && self.servers.is_intact(configuration, **voter)
                 && self.servers[host_of(**voter)].damage.is_none()
                 && !configuration.is_witness(**voter)
                 && node.is_some_and(|node| node.configuration == *configuration)
@@ -112,7 +63,7 @@ impl<'a, A: Application> World<'a, A> {
         configuration.is_member(id)
             && configuration.outgoing().is_empty()
             && !self.is_operator_busy()
-            && self.may_groups_lose(host)
+            && self.cluster().may_groups_lose(host)
             && 2 * voters.iter().filter(can_vote).count() > voters.len()
     }
 
@@ -131,13 +82,12 @@ impl<'a, A: Application> World<'a, A> {
         action: ConfigAction,
         call: Call<()>,
     ) -> bool {
-        let needs_force = Rc::clone(&self.needs_force);
+        let note_result = self.operator_notes.observe_change();
         self.spawn(self.operator(), duty, |caller| async move {
             let id = caller.begin(&Purpose::Other(&|| format!("asks to {phrase}")), None);
             caller.ledger.lock().begin_change(id, &action);
             let result = call.await;
-            needs_force
-                .set(matches!(&result, Err(Error::Declined(reason)) if reason.contains("`force`")));
+            note_result(&result);
             caller.ledger.lock().end_without_result(id, result.as_ref().err());
         })
     }
@@ -173,31 +123,23 @@ impl<'a, A: Application> World<'a, A> {
         word: u64,
     ) -> bool {
         // A careful operator changes nothing else while a disk is being replaced.
-        if self.servers.iter().any(|server| server.is_lost)
-            || !self.fill_in_incarnation(&mut change.action)
+        if self.servers.iter().any(|server| server.replacement.is_lost())
+            || !self.servers.fill_in_incarnation(&mut change.action, &self.reporter)
             || !self.groups.prepare_for(&change.action)
         {
             return false;
         }
 
-        for server in &mut self.servers {
-            server.must_join = false;
-            server.role = None;
-            server.is_removal_requested |= removes(&change.action, server.id);
-        }
-        if let ConfigAction::AddVoter { node, witness: true, .. }
-        | ConfigAction::AddLearner { node, witness: true, .. }
-        | ConfigAction::ToWitness { node } = change.action
-        {
-            self.servers.iter_mut().for_each(|server| server.was_witness |= server.id == node);
-        }
+        self.servers.on_change_requested(&change.action);
 
         let is_plain = change.expect.is_none() && !change.force;
         let action = change.action.clone();
         let call = match change.action {
             ConfigAction::AddVoter { node, witness: false, .. } if is_plain => {
                 let host = host_of(node);
-                if word & 1 == 0 && self.node(host).is_some_and(|node| node.last().index.0 == 0) {
+                if word & 1 == 0
+                    && self.hosts[host].node().is_some_and(|node| node.last().index.0 == 0)
+                {
                     self.note(|| format!("{node} is restarted and told to join"));
                     self.servers[host].start = Start::Join;
                     self.configure_addresses(host);
@@ -215,28 +157,6 @@ impl<'a, A: Application> World<'a, A> {
         self.ask_for(Duty::Calls, phrase, action, call)
     }
 
-    /// Fills in the incarnation of a new member. Returns `false` if a new member has none, or if the
-    /// action cannot say which of its successive disks is meant.
-    fn fill_in_incarnation(&self, action: &mut ConfigAction) -> bool {
-        let disks =
-            |node: &NodeId| self.reporter.incarnations.get(node).map_or(&[][..], Vec::as_slice);
-        match action {
-            ConfigAction::AddVoter { node, incarnation, .. }
-            | ConfigAction::AddLearner { node, incarnation, .. } => {
-                let server = self.servers.iter().find(|server| server.id == *node);
-                let Some(current) = server.and_then(|server| server.incarnation) else {
-                    return false;
-                };
-                *incarnation = current;
-                true
-            }
-            ConfigAction::ReplaceVoters { voters, .. } => {
-                voters.iter().all(|voter| disks(voter).len() == 1)
-            }
-            _ => true,
-        }
-    }
-
     /// Shuts the server on `host` down gracefully, and starts it again after `down_ns`.
     pub(super) fn shut_down(&mut self, host: usize, down_ns: Ns, corruption: Option<u64>) -> bool {
         if self.caller(host).is_some() {
@@ -248,22 +168,12 @@ impl<'a, A: Application> World<'a, A> {
     /// In some runs, tightens the limits on sessions so that clients reach them.
     pub(super) fn limit_sessions(&mut self) {
         let Some(caller) = self.caller(self.operator()) else { return };
-        let mut limits = Limits::default();
-        match self.fates.choose(choose::LIMITS, 0, 12) {
-            _ if self.sizes.is_calm || self.phase != Some(Phase::Chaos) => return,
-            0 => limits.window = 1,
-            1 => limits.replies_bytes_max = 2,
-            2 => {
-                limits.sessions_max = self.hosts.len() as u64;
-                self.lacks_sessions = true;
-            }
-            3 => {
-                limits.sessions_max = 2;
-                self.lacks_sessions = true;
-            }
-            4 => limits.window = 3,
-            _ => return,
+        if self.sizes.is_calm || !self.phases.is_in(Phase::Chaos) {
+            return;
         }
+        let Some(limits) = self.operator_notes.tighten_limits(&self.fates, self.hosts.len()) else {
+            return;
+        };
 
         let call = caller.admin().set_limits(limits);
         self.ask(Duty::Background, "tighten the limits on sessions".to_owned(), call);
@@ -274,9 +184,11 @@ impl<'a, A: Application> World<'a, A> {
         // The cluster must refuse while a member runs old code. The operator cannot rely on that for
         // a server that is not a member yet, is being replaced, or is about to be downgraded.
         let is_checked = |server: &Server| {
-            let is_member =
-                self.settled_configuration().is_some_and(|members| members.is_member(server.id));
-            let is_being_replaced = server.is_lost || server.is_being_repaired;
+            let is_member = self
+                .cluster()
+                .settled_configuration()
+                .is_some_and(|members| members.is_member(server.id));
+            let is_being_replaced = server.replacement.is_lost() || server.is_being_repaired;
             let may_be_downgraded = server.restart.is_some() && !server.is_upgraded;
             is_member
                 && !is_being_replaced
@@ -287,22 +199,22 @@ impl<'a, A: Application> World<'a, A> {
             return false;
         }
 
-        self.is_version_raised = true;
+        self.servers.raise_version();
         self.ask(Duty::Calls, "raise the version".to_owned(), caller.admin().raise_version())
     }
 
     pub(super) fn back_up(&mut self) -> bool {
-        let file = Rc::clone(&self.backup);
+        let keep = self.operator_notes.backup_keeper();
         self.spawn_client(self.operator(), Duty::Background, |caller| async move {
             if let Some(backup) = caller.take_backup().await {
-                file.replace(Some(backup));
+                keep(backup);
             }
         })
     }
 
     /// Replaces all processes and disks by a new cluster that starts from the last backup.
     pub(super) fn restore(&mut self, word: u64) -> bool {
-        let Some(backup) = self.backup.take() else { return false };
+        let Some(backup) = self.operator_notes.take_backup() else { return false };
         if !self.groups.is_empty() {
             return false;
         }
@@ -317,7 +229,7 @@ impl<'a, A: Application> World<'a, A> {
         self.ledger.lock().rewind(backup.index);
         self.watch.oracles = oracles(self.schedule, self.options);
         self.reporter = Reporter::new(LogIndex::ZERO);
-        self.highest_commit = LogIndex::ZERO;
+        self.servers.forget_commits();
         self.note(|| format!("a new cluster starts from the backup up to index {}", backup.index));
 
         for host in 0..self.servers.len() {
@@ -363,26 +275,18 @@ impl<'a, A: Application> World<'a, A> {
         let server = &mut self.servers[host];
         let is_eager =
             oddities(self.schedule, server.id.0).any(|oddity| oddity == Oddity::ComesUnannounced);
-        server.disk = disk;
-        server.start = Start::Join;
-        server.restart = None;
-        server.role = None;
-        server.is_lost = true;
-        server.is_held = !is_eager;
-        server.must_join = true;
-        server.is_damaged_too_early = false;
-        server.has_reported_removal = false;
+        server.replace_disk(disk, is_eager);
 
         self.push_after(0, Event::Start { host });
     }
 
     /// Gives a server that has been removed an empty disk.
     pub(super) fn wipe_removed(&mut self, host: usize) -> bool {
-        let is_removed = self.settled_configuration().is_some_and(|configuration| {
+        let is_removed = self.cluster().settled_configuration().is_some_and(|configuration| {
             let lists_server =
                 |node: &NodeState| node.configuration.is_member(self.servers[host].id);
             let mut members = configuration.members().into_iter();
-            !members.any(|id| self.node_of(id).is_none_or(lists_server))
+            !members.any(|id| self.servers.node_of(id).is_none_or(lists_server))
         });
         if !is_removed || self.is_operator_busy() || self.servers[host].start == Start::Join {
             return false;

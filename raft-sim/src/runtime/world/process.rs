@@ -4,22 +4,23 @@ use core::{
     pin::pin,
     task::{Context, Poll, Waker},
 };
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    rc::Rc,
-};
+use std::{collections::BTreeSet, rc::Rc};
 
-use raft_core::Instant;
+use raft_core::{Instant, Node};
 use raft_runtime::{
     Handle, Identity, Runtime,
-    engine::{Action, Engine, Entropy, Event as EngineEvent, Level, Queue as WorkQueue, Work},
+    engine::{Action, Engine, Entropy, Event as EngineEvent, Level},
 };
 
 use super::{
     Event, World,
+    alarm::Alarm,
     clients::{Caller, Machine, Script},
-    groups::GroupClients,
+    groups::{GroupClients, Opening},
+    jobs::Jobs,
+    stalls::Stalls,
     tasks::{Duty, Tasks},
+    view::Processes,
 };
 use crate::{
     oracle::{Details, Phase, hung_leader::PendingWrite, servers},
@@ -65,22 +66,13 @@ pub(super) struct Process<'a, A: Application> {
     _tasks: OwnedTasks<'a>,
     /// The reading of the host's clock at which the engine's clock was 0.
     started_at: Ns,
-    /// The time of the earliest timer in the queue.
-    timer: Option<Ns>,
+    timer: Alarm,
     /// The number of turns in a row after which the engine's timer was immediate.
     immediate_timers: usize,
     /// The addresses that the process has tried.
     pub(super) dialed: BTreeSet<String>,
-    pub(super) work: BTreeMap<WorkQueue, VecDeque<Work>>,
-    pub(super) works_started: u64,
-    /// The times until which the process is paused, its disk hangs and its state machine hangs.
-    pub(super) paused_until: Ns,
-    pub(super) disk_hangs_until: Ns,
-    pub(super) machine_hangs_until: Ns,
-    /// The start of the current pause.
-    pub(super) paused_at: Option<Ns>,
-    /// The queues whose first work waits for one of these times.
-    pub(super) stalled: Vec<WorkQueue>,
+    pub(super) jobs: Jobs,
+    pub(super) stalls: Stalls,
     pub(super) pending_write: Option<PendingWrite>,
 }
 
@@ -112,11 +104,7 @@ impl<A: Application> Process<'_, A> {
             self.immediate_timers = 0;
         }
 
-        if self.timer.is_some_and(|timer| timer <= at) {
-            return None;
-        }
-        self.timer = Some(at);
-        self.timer
+        self.timer.arm(at).then_some(at)
     }
 }
 
@@ -149,6 +137,21 @@ impl<A: Application> Host<'_, A> {
         if let Some(process) = &mut self.process {
             process.engine.handle(Instant(self.clock.local(now) - process.started_at), event);
         }
+    }
+
+    /// Returns the node of the main group, if it is running.
+    pub(super) fn node(&self) -> Option<&Node> {
+        self.process.as_ref()?.engine.node()
+    }
+}
+
+impl<A: Application> Processes for Vec<Host<'_, A>> {
+    fn engine(&self, host: usize) -> Option<&Engine> {
+        Some(&self[host].process.as_ref()?.engine)
+    }
+
+    fn opening(&self, group: usize, host: usize) -> Option<Opening> {
+        self[host].process.as_ref()?.groups.as_ref()?.opening(group)
     }
 }
 
@@ -265,16 +268,11 @@ impl<'a, A: Application> World<'a, A> {
             caller,
             groups: None,
             started_at: clock.local(self.watch.now),
-            timer: None,
+            timer: Alarm::default(),
             immediate_timers: 0,
             dialed: BTreeSet::new(),
-            work: BTreeMap::new(),
-            works_started: 0,
-            paused_until: 0,
-            paused_at: None,
-            disk_hangs_until: 0,
-            machine_hangs_until: 0,
-            stalled: Vec::new(),
+            jobs: Jobs::default(),
+            stalls: Stalls::default(),
             pending_write: None,
         });
 
@@ -315,9 +313,7 @@ impl<'a, A: Application> World<'a, A> {
 
     pub(super) fn on_network(&mut self) {
         let now = self.now();
-        if self.net_timer.is_some_and(|at| at <= now) {
-            self.net_timer = None;
-        }
+        self.net_timer.fire(now);
 
         let mut receivers = Vec::new();
         while let Some((host, event)) = self.net.poll(now) {
@@ -343,8 +339,7 @@ impl<'a, A: Application> World<'a, A> {
     pub(super) fn on_timer(&mut self, host: usize) {
         let now = self.now();
         let Some(process) = &mut self.hosts[host].process else { return };
-        if process.timer.is_some_and(|at| at <= now) {
-            process.timer = None;
+        if process.timer.fire(now) {
             self.drive(host);
         }
     }
@@ -358,12 +353,12 @@ impl<'a, A: Application> World<'a, A> {
     fn drive_as_of(&mut self, host: usize, read_at: Ns) {
         let now = self.now();
         let Host { clock, process: Some(process), .. } = &mut self.hosts[host] else { return };
-        if process.paused_until > now {
+        if process.stalls.is_paused(now) {
             return;
         }
 
         let local = Instant(clock.local(read_at) - process.started_at);
-        process.paused_at = None;
+        process.stalls.end_pause();
         let actions = process.run_until_idle(local);
 
         let new_timer = process.update_timer(clock, now);
@@ -388,7 +383,7 @@ impl<'a, A: Application> World<'a, A> {
         self.check_hung_leader(host);
         self.observe_groups(host);
 
-        let carried_out = trigger.map_or(usize::MAX, |trigger| trigger.actions_before());
+        let carried_out = trigger.map_or(usize::MAX, |trigger| trigger.outputs_left());
         for action in actions.into_iter().take(carried_out) {
             self.carry_out(host, action);
         }
@@ -413,8 +408,10 @@ impl<'a, A: Application> World<'a, A> {
     }
 
     fn on_log(&mut self, host: usize, level: Level, line: &str) {
-        self.read_log(host, line);
-        self.note_reported_removal(host, line);
+        if let Some(server) = self.servers.get_mut(host) {
+            server.read_damage_report(line);
+            server.replacement.read_log(line);
+        }
 
         // A dial to a server that has not started yet times out in its handshake.
         let is_lost = line.starts_with("closed the connection") && !line.contains("handshake");
@@ -436,7 +433,7 @@ impl<'a, A: Application> World<'a, A> {
             && host < self.servers.len()
         {
             self.on_server_stopped(host, result);
-        } else if self.phase != Some(Phase::Quiesce) {
+        } else if !self.phases.is_in(Phase::Quiesce) {
             self.push_after(0, Event::Start { host });
         }
     }
@@ -446,17 +443,15 @@ impl<'a, A: Application> World<'a, A> {
         let now = self.now();
         let boot = self.hosts[host].boots;
         let Some(process) = &mut self.hosts[host].process else { return };
-        if self.phase != Some(Phase::Chaos) {
-            process.paused_until = 0;
-            process.disk_hangs_until = 0;
-            process.machine_hangs_until = 0;
+        if !self.phases.is_in(Phase::Chaos) {
+            process.stalls.heal();
         }
-        if process.paused_until > now {
+        if process.stalls.is_paused(now) {
             return;
         }
 
-        let paused_at = process.paused_at.take();
-        for queue in core::mem::take(&mut process.stalled) {
+        let paused_at = process.stalls.end_pause();
+        for queue in process.stalls.take_waiting() {
             self.push_at(now, Event::WorkDone { host, boot, queue });
         }
         if let Some((paused_at, caller)) = paused_at.zip(self.client(host)) {

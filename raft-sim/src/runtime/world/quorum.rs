@@ -1,6 +1,6 @@
 //! Healing only a majority of the voters at first, which must be enough for progress.
 
-use super::{World, servers::Server, tasks::Duty};
+use super::{World, partitions::links_of, servers::Server, tasks::Duty};
 use crate::{oracle::Phase, runtime::Application, units::Ns};
 
 impl<A: Application> World<'_, A> {
@@ -12,7 +12,9 @@ impl<A: Application> World<'_, A> {
             let configuration = server.node().map(|node| &node.configuration);
             let is_bootstrapped =
                 configuration.is_some_and(|members| members.voters().len() == voters);
-            is_bootstrapped && server.damage.is_none() && self.has_first_disk(server.id)
+            is_bootstrapped
+                && server.damage.is_none()
+                && self.servers.has_first_disk(server.id, &self.reporter)
         };
 
         // After a poison command, progress also depends on the operator's skip.
@@ -33,8 +35,8 @@ impl<A: Application> World<'_, A> {
             let id = self.servers[host].id;
             if !self.schedule.core.contains(&id.0) {
                 self.note(|| format!("{id} stays partitioned"));
-                self.isolated.push(host);
-                self.cut(self.links_of(host, self.hosts.len()), Ns::MAX);
+                self.partitions.isolate(host);
+                self.cut(links_of(host, self.hosts.len()), Ns::MAX);
             }
         }
     }
@@ -47,10 +49,8 @@ impl<A: Application> World<'_, A> {
 
         self.begin_event("operator", self.operator());
         self.note(|| "the remaining servers are reconnected".to_owned());
-        self.cuts.clear();
-        self.net.heal(self.watch.now);
 
-        let mut hosts = core::mem::take(&mut self.isolated);
+        let mut hosts = self.partitions.heal(&mut self.net, self.watch.now);
         if !self.groups.is_empty() {
             hosts = (0..self.hosts.len()).collect(); // No process has used a named group yet.
         }

@@ -101,12 +101,12 @@ impl<A: Application> World<'_, A> {
         let server = &self.servers[host];
         let id = server.id;
         let is_same_disk = server.incarnation == Some(copy.incarnation) && server.damage.is_none();
-        if self.phase != Some(Phase::Chaos) || !is_same_disk || !self.tolerates_loss_of(host) {
+        if !self.phases.is_in(Phase::Chaos) || !is_same_disk || !self.tolerates_loss_of(host) {
             return;
         }
 
         // A rollback that no leader can notice would only end the run without a verdict.
-        let leader = self.leader().and_then(|leader| self.node(leader));
+        let leader = self.cluster().leader_node();
         let progress =
             leader.and_then(|leader| leader.peers().find(|progress| progress.peer == id));
         if progress.is_none_or(|progress| progress.matched <= copy.last) {

@@ -12,12 +12,14 @@ use raft_runtime::{
 use super::{
     Event, World, choose,
     damage::{Damage, MemberRole},
-    faults::{Trigger, is_moment, moment_of_input},
+    faults::{is_moment, moment_of_input},
     groups::FIRST_GROUP,
     host_of,
     mistakes::Misconfiguration,
     process::Started,
+    replacement::Replacement,
     rollback::Suspect,
+    settings::Sizes,
     tapes::{GroupTapes, Tape},
 };
 use crate::{
@@ -31,6 +33,7 @@ use crate::{
     schedule::{Fault, Incident, Schedule, strike::Moment},
     tape::{self, Replica},
     units::Ns,
+    world::TriggeredFault,
 };
 
 /// The state that outlives the processes of a server.
@@ -65,20 +68,7 @@ pub(super) struct Server {
     /// Whether the operator has asked to make this a witness, which is quarantined while it waits
     /// for data.
     pub(super) was_witness: bool,
-    /// Whether the operator keeps the server down.
-    pub(super) is_held: bool,
-    /// Whether the operator still has to remove the server's lost disk from the cluster.
-    pub(super) is_lost: bool,
-    /// Whether the operator has made a call that can remove this disk.
-    pub(super) is_removal_requested: bool,
-    /// Whether the latest call to remove a lost disk has yet to return.
-    pub(super) is_removal_pending: bool,
-    /// Whether this replacement has reported damage before the removal of the lost disk was complete.
-    pub(super) is_damaged_too_early: bool,
-    /// Whether such a replacement has logged that its repair has no role to restore.
-    pub(super) has_reported_removal: bool,
-    /// Whether the server has been told to join, and must therefore become a voter.
-    pub(super) must_join: bool,
+    pub(super) replacement: Replacement,
     /// Set while the server is shutting down.
     pub(super) restart: Option<Restart>,
     /// The active configuration and the position of its entry, while that is not committed.
@@ -143,13 +133,7 @@ impl Server {
             is_up: false,
             has_lost_power: false,
             was_witness: false,
-            is_held: false,
-            is_lost: false,
-            is_removal_requested: false,
-            is_removal_pending: false,
-            is_damaged_too_early: false,
-            has_reported_removal: false,
-            must_join: false,
+            replacement: Replacement::default(),
             restart: None,
             uncommitted: None,
             replica: None,
@@ -191,6 +175,47 @@ impl Server {
     pub(super) fn possible_disks(&self) -> Vec<tape::Disk> {
         self.replica.as_ref().map_or_else(Vec::new, Replica::possible_disks)
     }
+
+    /// Returns the settings of the next process, whose command line has the addresses `seeds`.
+    fn settings(
+        &self,
+        seeds: &[String],
+        schedule: &Schedule,
+        sizes: &Sizes,
+        tape: &Tape,
+    ) -> ServerSettings {
+        let mut settings = ServerSettings::new(self.id, self.address());
+        let is_initial = self.start == Start::Bootstrap
+            && self.replica.as_ref().is_none_or(|replica| replica.disk.last() == 0);
+        // The peers of a bootstrap are the initial members. Otherwise the list only has addresses.
+        let count = if is_initial { schedule.plan.voters as usize } else { usize::MAX };
+        settings.peers = (1..).map(NodeId).zip(seeds.to_vec()).take(count).collect();
+
+        settings.start = self.start;
+        // A digest would use up the injected failures of captures, and an application's capture is
+        // only the key of a snapshot.
+        settings.compares_automatically = false;
+        settings.options = sizes.node(schedule, self.id.0);
+        let word = schedule.key.k0;
+        settings.apply_inline = (word >> 8).is_multiple_of(4);
+        settings.crowded_above = [0, 1, 64, 64][((word >> 20) % 4) as usize];
+        settings.observer = Some(Box::new(tape.clone()));
+        settings.group_observers = Some(self.group_tapes.observers());
+        if self.misconfiguration == Some(Misconfiguration::OneClient) {
+            settings.clients_max = 1;
+        }
+        settings
+    }
+
+    /// Gives the server, which is down, the empty `disk` and tells it to join. Unless the operator
+    /// `is_eager`, the server stays down until its lost disk has been removed from the cluster.
+    pub(super) fn replace_disk(&mut self, disk: Disk, is_eager: bool) {
+        self.disk = disk;
+        self.start = Start::Join;
+        self.restart = None;
+        self.role = None;
+        self.replacement.begin(is_eager);
+    }
 }
 
 pub(super) fn blank_disk(schedule: &Schedule, id: NodeId, word: u64) -> Disk {
@@ -206,7 +231,7 @@ pub(super) fn blank_disk(schedule: &Schedule, id: NodeId, word: u64) -> Disk {
 
 impl<A: Application> World<'_, A> {
     pub(super) fn start_server(&mut self, host: usize) {
-        if self.servers[host].is_held {
+        if self.servers[host].replacement.is_held() {
             return;
         } else if self.servers[host].disk.is_deleted() {
             self.replace_disk(host); // The last open file is gone with the process.
@@ -218,10 +243,12 @@ impl<A: Application> World<'_, A> {
 
         // Old code on a new disk is as wrong as a downgrade, because the raise may complete without it.
         let has_data = self.servers[host].incarnation.is_some();
-        self.servers[host].is_upgraded |= self.is_version_raised && !has_data;
+        self.servers[host].is_upgraded |= self.servers.is_version_raised() && !has_data;
         self.servers[host].was_started_old = !self.servers[host].is_upgraded;
 
-        let trigger = self.take_trigger(host, |moment| moment == Moment::Recovering && has_data);
+        let trigger = self
+            .triggers
+            .take(self.servers[host].id, |moment| moment == Moment::Recovering && has_data);
         if let Some(trigger) = trigger {
             self.servers[host].disk.crash_after(trigger.after_outputs as u32);
         }
@@ -262,32 +289,6 @@ impl<A: Application> World<'_, A> {
         }
     }
 
-    fn server_settings(&self, host: usize, tape: &Tape) -> ServerSettings {
-        let server = &self.servers[host];
-        let mut settings = ServerSettings::new(server.id, server.address());
-        let is_initial = server.start == Start::Bootstrap
-            && server.replica.as_ref().is_none_or(|replica| replica.disk.last() == 0);
-        // The peers of a bootstrap are the initial members. Otherwise the list only has addresses.
-        let count = if is_initial { self.schedule.plan.voters as usize } else { usize::MAX };
-        settings.peers =
-            (1..).map(NodeId).zip(self.hosts[host].seeds.clone()).take(count).collect();
-
-        settings.start = server.start;
-        // A digest would use up the injected failures of captures, and an application's capture is
-        // only the key of a snapshot.
-        settings.compares_automatically = false;
-        settings.options = self.sizes.node(self.schedule, server.id.0);
-        let word = self.schedule.key.k0;
-        settings.apply_inline = (word >> 8).is_multiple_of(4);
-        settings.crowded_above = [0, 1, 64, 64][((word >> 20) % 4) as usize];
-        settings.observer = Some(Box::new(tape.clone()));
-        settings.group_observers = Some(server.group_tapes.observers());
-        if server.misconfiguration == Some(Misconfiguration::OneClient) {
-            settings.clients_max = 1;
-        }
-        settings
-    }
-
     pub(super) fn open_server(
         &self,
         host: usize,
@@ -295,7 +296,8 @@ impl<A: Application> World<'_, A> {
         tape: &Tape,
     ) -> Result<Started<A>> {
         let server = &self.servers[host];
-        let server_settings = self.server_settings(host, tape);
+        let server_settings =
+            server.settings(&self.hosts[host].seeds, self.schedule, &self.sizes, tape);
 
         let mut seeds = self.hosts[host].seeds.clone();
         seeds.remove(host);
@@ -343,7 +345,7 @@ impl<A: Application> World<'_, A> {
         let problem = kept.as_ref().err().cloned();
         if let Some(loss) = &problem {
             self.begin_event("start-failed", host);
-            if self.may_be_rolled_back(host) {
+            if self.servers[host].may_be_rolled_back() {
                 self.note(|| format!("the directory of {id} has been rolled back: {loss}"));
                 self.servers[host].suspect = Some(Suspect::new(&node, loss.clone()));
                 return;
@@ -382,13 +384,6 @@ impl<A: Application> World<'_, A> {
         }
     }
 
-    /// Returns whether the server `id` has started, and has never lost its data.
-    pub(super) fn has_first_disk(&self, id: NodeId) -> bool {
-        let has_disk =
-            self.servers.iter().any(|server| server.id == id && server.incarnation.is_some());
-        has_disk && self.reporter.incarnations.get(&id).is_some_and(|disks| disks.len() == 1)
-    }
-
     /// Records that the server on `host`, which is down, has lost the data of its incarnation.
     pub(super) fn forget_disk(&mut self, host: usize) {
         self.groups.forget_disk(host);
@@ -403,7 +398,7 @@ impl<A: Application> World<'_, A> {
     }
 
     /// Reports the new steps of the node on `host`. Returns the fault that they trigger, if any.
-    pub(super) fn report_steps(&mut self, host: usize) -> Option<Trigger> {
+    pub(super) fn report_steps(&mut self, host: usize) -> Option<TriggeredFault> {
         if self.servers.get(host)?.tape.take_damage() {
             self.on_node_damaged(host);
         }
@@ -414,7 +409,7 @@ impl<A: Application> World<'_, A> {
         if let Some(suspect) = &mut server.suspect {
             let counted_by = suspect.follow_until_counted(&steps)?;
             let suspect = server.suspect.take()?;
-            let counted_by = self.node(host_of(counted_by)).cloned();
+            let counted_by = self.hosts[host_of(counted_by)].node().cloned();
             self.on_unnoticed_rollback(&suspect, counted_by.as_ref());
             return None;
         }
@@ -430,22 +425,22 @@ impl<A: Application> World<'_, A> {
             let cause = step.input.as_ref().and_then(moment_of_input);
             let now = self.watch.now;
             self.reporter.step(&mut self.watch, replica, now, step);
-            self.highest_commit = self.highest_commit.max(step.state.commit);
+            self.servers.note_commit(step.state.commit);
 
             let installs =
                 step.outputs.iter().filter(|output| matches!(output, Output::InstallSnapshot(_)));
             self.stats.snapshots += installs.count() as u64;
             if !step.outputs.is_empty() {
-                self.report_configurations(host);
+                self.servers.report_configurations(host, &self.ledger, &self.reporter);
                 self.check_match_indexes(host);
             }
 
-            if trigger.is_none() && !self.triggers.is_empty() {
+            if trigger.is_none() && !self.triggers.is_idle() {
                 let occurs = |moment| {
                     let acts_on_input = cause == Some(moment) && !step.outputs.is_empty();
                     acts_on_input || step.outputs.iter().any(|output| is_moment(moment, id, output))
                 };
-                trigger = self.take_trigger(host, occurs);
+                trigger = self.triggers.take(self.servers[host].id, occurs);
             }
         }
         trigger
@@ -506,9 +501,8 @@ impl<A: Application> World<'_, A> {
         let key = ((host as u64) << 32) | self.hosts[host].boots;
         let word = self.fates.choose(choose::CRASH, key, u64::MAX);
         let queue = [WorkQueue::Log, WorkQueue::Log, WorkQueue::Files][(word % 3) as usize];
-        let jobs =
-            self.hosts[host].process.as_mut().and_then(|process| process.work.get_mut(&queue));
-        if let Some(work) = jobs.and_then(|jobs| jobs.pop_front())
+        let process = self.hosts[host].process.as_mut();
+        if let Some(work) = process.and_then(|process| process.jobs.pop(queue))
             && !server.disk.has_crashed()
         {
             server.disk.crash_after((word >> 8) as u32 % 4);
@@ -574,7 +568,7 @@ impl<A: Application> World<'_, A> {
             Err(Error::Store(_)) if self.servers[host].disk.is_deleted() => {}
             Err(Error::Store(error)) if error.is_corruption() => {
                 self.on_damage_noticed(host, || error.to_string());
-                self.read_log(host, &error.to_string());
+                self.servers[host].read_damage_report(&error.to_string());
                 self.count(Point::StoppedForDamage);
                 if self.replace_if_beyond_repair(host, &error) {
                     return;
@@ -602,7 +596,7 @@ impl<A: Application> World<'_, A> {
     pub(super) fn check_files(&mut self, host: usize) {
         let server = &self.servers[host];
         let Some(node) = server.node() else { return };
-        let entries = node.last.index.since(node.base.index) + self.group_entries(host);
+        let entries = node.last.index.since(node.base.index) + self.cluster().group_entries(host);
 
         let mut names = server.file_names().unwrap_or_default();
         names.retain(|name| !name.starts_with("damaged.") && !name.starts_with(DATABASE_PREFIX));

@@ -2,12 +2,12 @@
 
 use raft_core::Term;
 
-use super::World;
+use super::{World, partitions::links_of};
 use crate::{
     oracle::{Defect, Phase, Rule},
     outcome::{RunOptions, Verdict},
     runtime::{sample::Sample, system},
-    schedule::{Schedule, swarm},
+    schedule::{Schedule, strike::Hanging, swarm},
     story::cluster::notes,
 };
 
@@ -85,11 +85,11 @@ fn a_leader_whose_disk_hangs_is_replaced_long_before_it_counts_as_stalled() {
     let mut world = World::new(&sample, &schedule, &options);
     world.queue_schedule();
     world.run_until(3 * SECOND_NS);
-    let hung = world.leader().unwrap();
-    world.hosts[hung].process.as_mut().unwrap().disk_hangs_until = 20 * SECOND_NS;
+    let hung = world.cluster().leader().unwrap();
+    world.hosts[hung].process.as_mut().unwrap().stalls.hang(Hanging::Disk, 20 * SECOND_NS);
 
     world.run_until(6 * SECOND_NS);
-    assert_ne!(world.leader().unwrap(), hung);
+    assert_ne!(world.cluster().leader().unwrap(), hung);
 }
 
 /// Runs three voters without faults until they have a leader, calls `tamper` with the leader's host,
@@ -106,7 +106,7 @@ fn violation_after(tamper: impl FnOnce(&mut World<'_, Sample>, usize)) -> String
     world.queue_schedule();
     world.run_until(6 * schedule.plan.knobs.election_ns);
 
-    let leader = world.leader().unwrap();
+    let leader = world.cluster().leader().unwrap();
     tamper(&mut world, leader);
     let Verdict::Violation(violation) = world.finish().verdict else { panic!("no violation") };
     violation.reason
@@ -136,8 +136,8 @@ fn a_false_leadership_is_reported() {
 fn a_healed_majority_that_makes_no_progress_is_reported() {
     let reason = violation_after(|world, _| {
         world.on_phase_limit(Phase::Chaos);
-        assert_eq!(world.isolated, [2]);
-        world.cut(world.links_of(0, 2), u64::MAX);
+        assert_eq!(world.partitions.isolated(), [2]);
+        world.cut(links_of(0, 2), u64::MAX);
         world.run_until(u64::MAX);
     });
     assert!(Defect::NoProgress.describes(&reason), "{reason}");

@@ -1,7 +1,5 @@
 //! Runs the work that an engine hands to its disk and its state machine, one job per queue at a time.
 
-use std::collections::VecDeque;
-
 use raft_runtime::engine::{Event as EngineEvent, Queue as WorkQueue, Work};
 
 use super::{Event, World, process::Host};
@@ -19,10 +17,7 @@ impl<A: Application> World<'_, A> {
     pub(super) fn queue_work(&mut self, host: usize, work: Work) {
         let Some(process) = &mut self.hosts[host].process else { return };
         let queue = work.queue();
-        let jobs = process.work.entry(queue).or_default();
-        jobs.push_back(work);
-
-        match jobs.len() {
+        match process.jobs.push(work) {
             1 => self.start_work(host, queue),
             WORK_MAX => {
                 let name = &self.hosts[host].name;
@@ -37,11 +32,9 @@ impl<A: Application> World<'_, A> {
         let Host { process: Some(process), boots: boot, .. } = &mut self.hosts[host] else {
             return;
         };
-        let Some(work) = process.work.get(&queue).and_then(VecDeque::front) else { return };
+        let Some((nth, work)) = process.jobs.start(queue) else { return };
         let boot = *boot;
         let is_quick = work.is_quick();
-        let nth = process.works_started;
-        process.works_started += 1;
 
         let (kind, floor_ns) = match queue {
             WorkQueue::Log => (DiskOpId::WRITE, self.sizes.write_ns),
@@ -58,7 +51,7 @@ impl<A: Application> World<'_, A> {
         let (latency_ns, axis_mask) = self.fates.disk_with_axes(id);
         for axis in [AxisId::DiskLatency, AxisId::SlowNode] {
             if axis_mask & (1 << axis as u32) != 0 {
-                self.stats.axes[axis as usize].injected += 1;
+                self.faults.count(axis, true);
             }
         }
         latency_ns
@@ -71,16 +64,13 @@ impl<A: Application> World<'_, A> {
         }
         let Some(process) = &mut self.hosts[host].process else { return };
 
-        let is_disk = !matches!(queue, WorkQueue::Machine(_));
-        let hangs_until =
-            if is_disk { process.disk_hangs_until } else { process.machine_hangs_until };
-        if hangs_until.max(process.paused_until) > now {
-            process.stalled.push(queue);
+        if process.stalls.hold(queue, now) {
             return;
         }
 
-        let Some(work) = process.work.get_mut(&queue).and_then(VecDeque::pop_front) else { return };
-        let job = process.works_started;
+        let Some(work) = process.jobs.pop(queue) else { return };
+        let job = process.jobs.started();
+        let is_disk = !matches!(queue, WorkQueue::Machine(_));
         self.arm_disk_trigger(host);
         let rehearsal = if is_disk { self.prepare_rehearsal(host, job) } else { None };
         let completion = work.run();

@@ -6,11 +6,11 @@ use raft_core::NodeId;
 
 use super::{
     super::{World, help::delete_if_listed},
-    CHOOSE_LAYOUT, GROUPS, Groups,
-    layout::Layout,
+    CHOOSE_LAYOUT, GROUPS, Group, GroupView, Groups,
+    layout::{Layout, Pool},
     operator_call::OperatorCall,
 };
-use crate::runtime::Application;
+use crate::{fault::fates::Fates, runtime::Application};
 
 /// The exclusive limit on the time for which a replica is kept closed, in rounds of an election.
 const CLOSED_ROUNDS_MAX: u64 = 40;
@@ -67,6 +67,113 @@ impl Groups {
     }
 }
 
+impl GroupView<'_> {
+    /// Returns a learner whose replica the operator has deleted, and that is no longer a member.
+    pub(in crate::runtime::world) fn deleted_learner(&self) -> Option<usize> {
+        let group = self.group;
+        let (_, members) = group.committed.as_ref()?;
+        let is_waiting = |host: &usize| {
+            group.places[*host].has_given_up_role && !members.is_member(self.servers[*host].id)
+        };
+        group.layout.learners.iter().copied().find(is_waiting)
+    }
+
+    /// Returns a host that can get a replica of the group.
+    fn free_host(&self, word: u64) -> Option<usize> {
+        let group = self.group;
+        let is_free = |host: &usize| {
+            !group.layout.has_member(*host)
+                && !group.layout.former.contains(host)
+                && group.places[*host].leftover.is_none()
+        };
+
+        let free: Vec<_> = self.pool.hosts.iter().copied().filter(is_free).collect();
+        Some(free[word.checked_rem(free.len() as u64)? as usize])
+    }
+
+    /// Returns whether the committed configuration gives the replica on `host` a vote.
+    fn has_joined(&self, host: usize) -> bool {
+        let group = self.group;
+        let id = self.servers[host].id;
+        let Some((_, configuration)) = &group.committed else { return false };
+        let Some(replica) = group.places[host].replica else { return false };
+        configuration.is_voter(id) && configuration.incarnation(id) == replica.incarnation
+    }
+
+    /// Returns a former member that the group lists again. That happens if the removal has hit a lost
+    /// replica, because its successor keeps asking for its role.
+    pub(in crate::runtime::world) fn returned_member(&self) -> Option<usize> {
+        let group = self.group;
+        let (_, configuration) = group.committed.as_ref()?;
+        let is_listed = |host: &usize| configuration.is_member(NodeId(*host as u64 + 1));
+        group.layout.former.iter().copied().find(is_listed)
+    }
+
+    /// Returns whether a replica that would create or join the group may be open and empty.
+    fn may_have_applicant(&self) -> bool {
+        (0..self.servers.len()).any(|host| {
+            matches!(self.opening(host), Some(super::Opening::Member(_)))
+                && self.may_start_empty(host)
+        })
+    }
+
+    /// Returns whether the group's procedure deletes the replica on `host`.
+    fn must_delete(&self, host: usize) -> bool {
+        let group = self.group;
+        match group.places[host].leftover {
+            Some(_) => group.stage == Stage::Deleting(Deletion::OneByOne),
+            None => group.stage == Stage::Clearing(host),
+        }
+    }
+
+    /// Returns whether the replica on `host` can never serve again, and holds no data that is needed.
+    pub(in crate::runtime::world) fn is_replica_useless(&self, host: usize) -> bool {
+        let group = self.group;
+        let place = &group.places[host];
+        match place.leftover {
+            // After `delete_group`, a host must delete a replica with data by itself.
+            Some(generation) => {
+                let is_useless = place.is_broken || self.is_replica_blank(host) == Some(true);
+                generation < group.generation() && is_useless
+            }
+            None => place.is_broken && self.leader().is_some() && !self.is_lost(),
+        }
+    }
+}
+
+impl Group {
+    /// Starts to delete the current generation, whose replicas thereby become leftovers.
+    fn begin_deletion(&mut self, deletion: Deletion) {
+        let generation = self.generation();
+        let mut hosts = self.layout.members();
+        if let Stage::Removing(host) | Stage::Clearing(host) = self.stage {
+            hosts.push(host);
+        }
+
+        for host in hosts {
+            self.places[host].leftover.get_or_insert(generation);
+        }
+        self.layout.voters.clear();
+        self.layout.learners.clear();
+        self.stage = Stage::Closing(deletion);
+    }
+
+    /// Starts the next generation of this group, which has the number `index`, on hosts from `pool`.
+    fn begin_generation(&mut self, index: usize, pool: &Pool, fates: &Fates) {
+        self.clusters.push(None);
+        let key = ((self.generation() << 8) | index) as u64;
+        let word = fates.choose(CHOOSE_LAYOUT, key, u64::MAX);
+
+        self.layout = Layout::new(&self.name, pool, word);
+        self.stage = Stage::Serving;
+        self.committed = None;
+        self.has_lost_replica = false;
+        self.has_lost_host = false;
+        self.lost_since = None;
+        self.places.iter_mut().for_each(|place| place.replica = None);
+    }
+}
+
 impl<A: Application> World<'_, A> {
     /// Begins a procedure or closes replicas for a while, as the random `word` selects.
     pub(super) fn begin_change(&mut self, word: u64) {
@@ -79,7 +186,7 @@ impl<A: Application> World<'_, A> {
 
         let voters = group.layout.voters.clone();
         let from = voters[(word >> 16) as usize % voters.len()];
-        let to = self.free_host(index, word >> 24);
+        let to = self.group(index).free_host(word >> 24);
         match (kind, to) {
             (0, _) => self.close_temporarily(index, &[from], word >> 32),
             (1, _) => self.close_temporarily(index, &group.layout.members(), word >> 32),
@@ -98,29 +205,6 @@ impl<A: Application> World<'_, A> {
         }
     }
 
-    /// Returns a learner whose replica the operator has deleted, and that is no longer a member.
-    pub(in crate::runtime::world) fn deleted_learner(&self, group: usize) -> Option<usize> {
-        let group = &self.groups.all[group];
-        let (_, members) = group.committed.as_ref()?;
-        let is_waiting = |host: &usize| {
-            group.places[*host].has_given_up_role && !members.is_member(self.servers[*host].id)
-        };
-        group.layout.learners.iter().copied().find(is_waiting)
-    }
-
-    /// Returns a host that can get a replica of the group.
-    fn free_host(&self, group: usize, word: u64) -> Option<usize> {
-        let group = &self.groups.all[group];
-        let is_free = |host: &usize| {
-            !group.layout.has_member(*host)
-                && !group.layout.former.contains(host)
-                && group.places[*host].leftover.is_none()
-        };
-
-        let free: Vec<_> = self.groups.pool.hosts.iter().copied().filter(is_free).collect();
-        Some(free[word.checked_rem(free.len() as u64)? as usize])
-    }
-
     fn close_temporarily(&mut self, group: usize, hosts: &[usize], word: u64) {
         let until = self.now() + word % CLOSED_ROUNDS_MAX * self.sizes.round_ns;
         let name = self.groups.all[group].name.clone();
@@ -136,18 +220,7 @@ impl<A: Application> World<'_, A> {
 
     pub(super) fn begin_deletion(&mut self, group: usize, deletion: Deletion) {
         let group = &mut self.groups.all[group];
-        let generation = group.generation();
-        let mut hosts = group.layout.members();
-        if let Stage::Removing(host) | Stage::Clearing(host) = group.stage {
-            hosts.push(host);
-        }
-
-        for host in hosts {
-            group.places[host].leftover.get_or_insert(generation);
-        }
-        group.layout.voters.clear();
-        group.layout.learners.clear();
-        group.stage = Stage::Closing(deletion);
+        group.begin_deletion(deletion);
 
         let name = group.name.clone();
         self.groups.note_leaving_hosts();
@@ -168,14 +241,14 @@ impl<A: Application> World<'_, A> {
         let next = match group.stage {
             Stage::Serving => self.correct_members(index),
             Stage::AddingLearner(_) if has_succeeded => Some(Stage::Serving),
-            Stage::Joining { from, to } if self.has_joined(index, to) => {
+            Stage::Joining { from, to } if self.group(index).has_joined(to) => {
                 let layout = &mut self.groups.all[index].layout;
                 layout.voters.retain(|host| *host != from);
                 layout.former.push(from);
                 Some(Stage::Removing(from))
             }
             Stage::Removing(host) if has_succeeded => Some(Stage::Clearing(host)),
-            Stage::Closing(deletion) if !self.may_have_applicant(index) => {
+            Stage::Closing(deletion) if !self.group(index).may_have_applicant() => {
                 Some(Stage::Deleting(deletion))
             }
             Stage::Deleting(Deletion::Everywhere | Deletion::IfListed) if has_succeeded => {
@@ -202,7 +275,7 @@ impl<A: Application> World<'_, A> {
     fn has_left(&self, host: usize) -> bool {
         let id = self.servers[host].id;
         let is_unlisted =
-            self.settled_configuration().is_some_and(|members| !members.is_member(id));
+            self.cluster().settled_configuration().is_some_and(|members| !members.is_member(id));
         is_unlisted && !self.groups.pool.hosts.contains(&host)
     }
 
@@ -236,46 +309,10 @@ impl<A: Application> World<'_, A> {
         Some(self.start_operator_call(operator, phrase, call))
     }
 
-    /// Returns whether the committed configuration gives the replica on `host` a vote.
-    fn has_joined(&self, group: usize, host: usize) -> bool {
-        let group = &self.groups.all[group];
-        let id = self.servers[host].id;
-        let Some((_, configuration)) = &group.committed else { return false };
-        let Some(replica) = group.places[host].replica else { return false };
-        configuration.is_voter(id) && configuration.incarnation(id) == replica.incarnation
-    }
-
-    /// Returns a former member that the group lists again. That happens if the removal has hit a lost
-    /// replica, because its successor keeps asking for its role.
-    pub(in crate::runtime::world) fn returned_member(&self, group: usize) -> Option<usize> {
-        let group = &self.groups.all[group];
-        let (_, configuration) = group.committed.as_ref()?;
-        let is_listed = |host: &usize| configuration.is_member(NodeId(*host as u64 + 1));
-        group.layout.former.iter().copied().find(is_listed)
-    }
-
-    /// Returns whether a replica that would create or join the group may be open and empty.
-    fn may_have_applicant(&self, group: usize) -> bool {
-        (0..self.servers.len()).any(|host| {
-            matches!(self.opening(group, host), Some(super::Opening::Member(_)))
-                && self.may_start_empty(group, host)
-        })
-    }
-
     /// Lets the applications open the name of the deleted group on a new set of hosts.
     fn recreate(&mut self, index: usize) {
         let group = &mut self.groups.all[index];
-        group.clusters.push(None);
-        let key = ((group.generation() << 8) | index) as u64;
-        let word = self.fates.choose(CHOOSE_LAYOUT, key, u64::MAX);
-
-        group.layout = Layout::new(&group.name, &self.groups.pool, word);
-        group.stage = Stage::Serving;
-        group.committed = None;
-        group.has_lost_replica = false;
-        group.has_lost_host = false;
-        group.lost_since = None;
-        group.places.iter_mut().for_each(|place| place.replica = None);
+        group.begin_generation(index, &self.groups.pool, &self.fates);
 
         let name = group.name.clone();
         let ids: Vec<_> = group.layout.voters.iter().map(|host| format!("n{}", host + 1)).collect();
@@ -294,13 +331,14 @@ impl<A: Application> World<'_, A> {
         }
 
         // A host that is being repaired does not know its replicas yet.
-        let is_member = self.node(host).is_some_and(|node| node.can_vote() && node.commit().0 > 0);
+        let is_member =
+            self.hosts[host].node().is_some_and(|node| node.can_vote() && node.commit().0 > 0);
         let is_ready = is_member && !self.servers[host].is_being_repaired;
         let is_pending = self.groups.all[index].places[host].deletion.is_some();
         if !is_ready || is_pending {
             return;
         }
-        if !self.must_delete(index, host) && !self.give_up_replica(index, host) {
+        if !self.group(index).must_delete(host) && !self.give_up_replica(index, host) {
             return;
         }
 
@@ -315,29 +353,5 @@ impl<A: Application> World<'_, A> {
         let phrase = format!("delete its replica of group {}", group.name);
         self.groups.all[index].places[host].deletion =
             Some(self.start_operator_call(host, phrase, call));
-    }
-
-    /// Returns whether the group's procedure deletes the replica on `host`.
-    fn must_delete(&self, index: usize, host: usize) -> bool {
-        let group = &self.groups.all[index];
-        match group.places[host].leftover {
-            Some(_) => group.stage == Stage::Deleting(Deletion::OneByOne),
-            None => group.stage == Stage::Clearing(host),
-        }
-    }
-
-    /// Returns whether the replica on `host` can never serve again, and holds no data that is needed.
-    pub(in crate::runtime::world) fn is_replica_useless(&self, index: usize, host: usize) -> bool {
-        let group = &self.groups.all[index];
-        let place = &group.places[host];
-        match place.leftover {
-            // After `delete_group`, a host must delete a replica with data by itself.
-            Some(generation) => {
-                let is_useless =
-                    place.is_broken || self.is_replica_blank(index, host) == Some(true);
-                generation < group.generation() && is_useless
-            }
-            None => place.is_broken && self.group_leader(index).is_some() && !self.is_lost(index),
-        }
     }
 }

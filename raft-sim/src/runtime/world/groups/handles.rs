@@ -15,7 +15,7 @@ use super::{
         clients::{Caller, Choice, Machine, extra_operation},
         tasks::Duty,
     },
-    Group, RunningReplica,
+    Group, GroupView,
     changes::{Deletion, Stage},
 };
 use crate::{
@@ -39,9 +39,16 @@ struct Opened<'a, A: Application> {
     is_closing: bool,
 }
 
+impl<A: Application> GroupClients<'_, A> {
+    /// Returns how the process has opened `group`, unless the group is closed.
+    pub(in crate::runtime::world) fn opening(&self, group: usize) -> Option<Opening> {
+        Some(self.handles[group].as_ref()?.opening)
+    }
+}
+
 /// The way in which a process opens a group.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Opening {
+pub(in crate::runtime::world) enum Opening {
     /// Without a replica.
     Client,
     /// With a replica of this generation.
@@ -89,6 +96,40 @@ impl<A: Application> Caller<'_, A> {
     }
 }
 
+impl GroupView<'_> {
+    /// Returns how the process on `host` is to open the group, or `None` if it is to stay closed.
+    fn planned_opening(&self, host: usize) -> Option<Opening> {
+        let group = self.group;
+        let Some(place) = group.places.get(host) else { return Some(Opening::Client) };
+        let is_resting = self.phases.is_in(Phase::Chaos) && self.now < place.closed_until;
+        let is_leaving = group.stage == Stage::Removing(host) && place.replica.is_some();
+
+        if is_resting || place.is_broken || place.deletion.is_some() {
+            None
+        } else if let Some(generation) = place.leftover {
+            Some(Opening::Leftover(generation))
+        } else if group.layout.has_member(host) || is_leaving {
+            Some(Opening::Member(group.generation()))
+        } else {
+            Some(Opening::Client)
+        }
+    }
+
+    fn must_close(&self, host: usize) -> bool {
+        // A state machine stops at an error of its database, until it is opened again.
+        if self.any_replica(host).is_some_and(|replica| replica.node.apply_halted().is_some()) {
+            return true;
+        }
+
+        match self.opening(host).zip(self.planned_opening(host)) {
+            Some((Opening::Member(_), Opening::Leftover(_))) => self.may_start_empty(host),
+            // The replica stops when it is deleted.
+            Some((Opening::Member(_), Opening::Client)) | None => false,
+            Some((opening, planned)) => opening != planned,
+        }
+    }
+}
+
 impl<'a, A: Application> World<'a, A> {
     pub(super) fn group_clients(&self, host: usize) -> Option<&GroupClients<'a, A>> {
         self.hosts[host].process.as_ref()?.groups.as_ref()
@@ -106,45 +147,6 @@ impl<'a, A: Application> World<'a, A> {
         Some(Rc::clone(&self.opened(group, host)?.caller))
     }
 
-    pub(super) fn opening(&self, group: usize, host: usize) -> Option<Opening> {
-        Some(self.opened(group, host)?.opening)
-    }
-
-    /// Returns the running replica of any generation on `host`.
-    pub(super) fn any_replica(&self, group: usize, host: usize) -> Option<RunningReplica<'_>> {
-        let engine = &self.hosts[host].process.as_ref()?.engine;
-        let (node, is_idle) = engine.group_node(&self.groups.all[group].name)?;
-        Some(RunningReplica { node, is_idle })
-    }
-
-    /// Returns whether the replica on `host` is empty, or `None` if none is running.
-    pub(super) fn is_replica_blank(&self, group: usize, host: usize) -> Option<bool> {
-        Some(self.any_replica(group, host)?.node.configuration_in_force_ref().is_blank())
-    }
-
-    /// Returns whether the open replica on `host` is empty, or may become so by loading or by a repair.
-    pub(super) fn may_start_empty(&self, group: usize, host: usize) -> bool {
-        self.is_replica_blank(group, host) != Some(false) || self.servers[host].damage.is_some()
-    }
-
-    /// Returns how the process on `host` is to open the group, or `None` if it is to stay closed.
-    fn planned_opening(&self, group: usize, host: usize) -> Option<Opening> {
-        let group = &self.groups.all[group];
-        let Some(place) = group.places.get(host) else { return Some(Opening::Client) };
-        let is_resting = self.phase == Some(Phase::Chaos) && self.now() < place.closed_until;
-        let is_leaving = group.stage == Stage::Removing(host) && place.replica.is_some();
-
-        if is_resting || place.is_broken || place.deletion.is_some() {
-            None
-        } else if let Some(generation) = place.leftover {
-            Some(Opening::Leftover(generation))
-        } else if group.layout.has_member(host) || is_leaving {
-            Some(Opening::Member(group.generation()))
-        } else {
-            Some(Opening::Client)
-        }
-    }
-
     /// Gives the new process on `host` a handle for each group that is not to stay closed.
     pub(in crate::runtime::world) fn open_groups(&mut self, host: usize, runtime: Runtime) {
         let groups = 0..self.groups.all.len();
@@ -157,7 +159,7 @@ impl<'a, A: Application> World<'a, A> {
     /// Opens a replica, or only a handle if `host` is not a member, and starts its clients.
     fn open_group(&self, index: usize, host: usize, runtime: &Runtime) -> Option<Opened<'a, A>> {
         let group = &self.groups.all[index];
-        let opening = self.planned_opening(index, host)?;
+        let opening = self.group(index).planned_opening(host)?;
         let ledger = group.ledger.of_generation(opening.generation().unwrap_or_default());
 
         let handle = match opening {
@@ -235,7 +237,7 @@ impl<'a, A: Application> World<'a, A> {
 
     /// Closes the handle on `host` if it is of no use, and opens it again once it has stopped.
     pub(super) fn maintain_handle(&mut self, group: usize, host: usize) {
-        if self.must_close(group, host) {
+        if self.group(group).must_close(host) {
             self.close_group(group, host);
         }
 
@@ -260,28 +262,11 @@ impl<'a, A: Application> World<'a, A> {
         }
     }
 
-    fn must_close(&self, group: usize, host: usize) -> bool {
-        // A state machine stops at an error of its database, until it is opened again.
-        if self
-            .any_replica(group, host)
-            .is_some_and(|replica| replica.node.apply_halted().is_some())
-        {
-            return true;
-        }
-
-        match self.opening(group, host).zip(self.planned_opening(group, host)) {
-            Some((Opening::Member(_), Opening::Leftover(_))) => self.may_start_empty(group, host),
-            // The replica stops when it is deleted.
-            Some((Opening::Member(_), Opening::Client)) | None => false,
-            Some((opening, planned)) => opening != planned,
-        }
-    }
-
     fn on_handle_stopped(&mut self, index: usize, host: usize, result: Result<()>) {
         let Some(opened) = self.handle_slot(index, host).and_then(Option::take) else { return };
         let server = &self.servers[host];
         let id = server.id;
-        let is_misplaced = server.disk.is_deleted() || self.may_be_rolled_back(host);
+        let is_misplaced = server.disk.is_deleted() || self.servers[host].may_be_rolled_back();
         let group = &mut self.groups.all[index];
         let place = &mut group.places[host];
 
@@ -329,7 +314,7 @@ impl<'a, A: Application> World<'a, A> {
         let Some(runtime) = self.group_clients(host).map(|clients| clients.runtime.clone()) else {
             return;
         };
-        let Some(opening) = self.planned_opening(group, host) else { return };
+        let Some(opening) = self.group(group).planned_opening(host) else { return };
 
         let id = self.servers[host].id;
         let name = self.groups.all[group].name.clone();

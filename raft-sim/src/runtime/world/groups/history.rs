@@ -28,9 +28,9 @@ impl KnownReplica {
 impl<A: Application> World<'_, A> {
     /// Checks the replica on `host` after a turn.
     pub(super) fn observe_history(&mut self, group: usize, host: usize) {
-        let Some(opening) = self.opening(group, host) else { return };
+        let Some(opening) = self.group(group).opening(host) else { return };
         let Some(generation) = opening.generation() else { return };
-        let Some(RunningReplica { node, .. }) = self.any_replica(group, host) else { return };
+        let Some(RunningReplica { node, .. }) = self.group(group).any_replica(host) else { return };
 
         let id = node.id();
         let cluster = node.origin().cluster;
@@ -44,7 +44,7 @@ impl<A: Application> World<'_, A> {
 
         let clusters = &self.groups.all[group].clusters;
         if has_data && clusters[generation] != Some(cluster) {
-            if clusters.contains(&Some(cluster)) && self.may_be_rolled_back(host) {
+            if clusters.contains(&Some(cluster)) && self.servers[host].may_be_rolled_back() {
                 return self.excuse_rollback(id, "it has the replica of a deleted group again");
             }
             self.on_new_history(group, generation, id, cluster);
@@ -75,7 +75,7 @@ impl<A: Application> World<'_, A> {
     /// Compares the replica that `host` has just opened with the one that it had before. Returns
     /// `false` if an undetectable rollback of the disk has ended the run.
     fn check_opened_replica(&mut self, index: usize, host: usize) -> bool {
-        let Some(node) = self.replica_node(index, host) else { return true };
+        let Some(node) = self.group(index).node(host) else { return true };
         let id = node.id();
         let opened = KnownReplica::of(node);
         let group = &mut self.groups.all[index];
@@ -90,7 +90,7 @@ impl<A: Application> World<'_, A> {
         });
         let has_returned = !is_same && opened.has_data;
 
-        if (has_vanished || has_returned) && self.may_be_rolled_back(host) {
+        if (has_vanished || has_returned) && self.servers[host].may_be_rolled_back() {
             self.excuse_rollback(id, &format!("group {name} has another replica"));
             return false;
         }
@@ -100,7 +100,7 @@ impl<A: Application> World<'_, A> {
 
     fn observe_progress(&mut self, group: usize, host: usize) {
         let Some(known) = self.groups.all[group].places[host].replica else { return };
-        let Some(node) = self.replica_node(group, host) else { return };
+        let Some(node) = self.group(group).node(host) else { return };
 
         let replica = KnownReplica::with_incarnation(node, known.incarnation);
         self.groups.all[group].places[host].replica = Some(replica);
@@ -108,7 +108,7 @@ impl<A: Application> World<'_, A> {
 
     /// Records the configuration of the replica on `host` if it is the newest committed one.
     fn observe_configuration(&mut self, index: usize, host: usize) {
-        let Some(node) = self.replica_node(index, host) else { return };
+        let Some(node) = self.group(index).node(host) else { return };
         let group = &self.groups.all[index];
         let at = node.configuration_index();
         let configuration = node.configuration_in_force_ref();

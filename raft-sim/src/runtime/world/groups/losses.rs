@@ -3,8 +3,8 @@
 use raft_core::{Configuration, Node, NodeId};
 
 use super::{
-    super::{World, host_of},
-    CHOOSE_CHANGE, Groups,
+    super::{World, host_of, view::ClusterView},
+    CHOOSE_CHANGE, Group, GroupView, Groups,
     changes::{Deletion, Stage},
 };
 use crate::{runtime::Application, units::Ns};
@@ -25,15 +25,15 @@ impl Groups {
     }
 }
 
-impl<A: Application> World<'_, A> {
+impl GroupView<'_> {
     /// Returns whether the group is serving with all voters intact, and keeps a majority without `host`.
-    pub(super) fn group_tolerates_loss(&self, index: usize, host: usize) -> bool {
-        let group = &self.groups.all[index];
+    pub(super) fn tolerates_loss(&self, host: usize) -> bool {
+        let group = self.group;
         let voters = &group.layout.voters;
-        let Some((_, leader)) = self.group_leader(index) else { return false };
+        let Some((_, leader)) = self.leader() else { return false };
         let configuration = leader.configuration_in_force_ref();
         let is_intact = |other: &usize| {
-            self.replica_node(index, *other).is_some_and(|node| {
+            self.node(*other).is_some_and(|node| {
                 let incarnation = node.status().incarnation;
                 node.configuration_index() == leader.configuration_index()
                     && node.configuration_index() <= node.commit()
@@ -48,42 +48,35 @@ impl<A: Application> World<'_, A> {
         is_whole && (voters.len() >= 3 || !voters.contains(&host))
     }
 
-    /// Returns whether this run lets the groups lose their replicas on `host` now.
-    pub(in crate::runtime::world) fn may_groups_lose(&self, host: usize) -> bool {
-        let mut groups = 0..self.groups.all.len();
-        self.groups.may_lose_quorums || groups.all(|group| self.group_tolerates_loss(group, host))
-    }
-
     /// Returns whether the intact replicas lack a quorum of a configuration that may be in effect, and
     /// cannot elect a leader that overwrites it.
-    pub(super) fn is_lost(&self, index: usize) -> bool {
-        let group = &self.groups.all[index];
+    pub(super) fn is_lost(&self) -> bool {
+        let group = self.group;
         let Some((oldest, committed)) = &group.committed else {
             // The catalogue may list initial members that were lost before they began.
             return group.has_lost_replica || group.places.iter().any(|place| place.is_broken);
         };
 
-        let nodes = (0..self.servers.len()).filter_map(|host| self.replica_node(index, host));
+        let nodes = (0..self.servers.len()).filter_map(|host| self.node(host));
         let newer = nodes.filter(|node| node.configuration_index() > *oldest);
         let mut configurations =
             newer.map(|node| node.configuration_in_force_ref()).chain([committed]);
-        let has_every_quorum = configurations
-            .all(|configuration| self.has_intact_quorum(index, configuration, |_| true));
+        let has_every_quorum =
+            configurations.all(|configuration| self.has_intact_quorum(configuration, |_| true));
 
         let lacks_newer =
             |node: Option<&Node>| node.is_some_and(|node| node.configuration_index() == *oldest);
-        !has_every_quorum && !self.has_intact_quorum(index, committed, lacks_newer)
+        !has_every_quorum && !self.has_intact_quorum(committed, lacks_newer)
     }
 
     /// Returns whether the intact replicas whose running node `counts` are a quorum of `configuration`.
     fn has_intact_quorum(
         &self,
-        index: usize,
         configuration: &Configuration,
         counts: impl Fn(Option<&Node>) -> bool,
     ) -> bool {
-        let group = &self.groups.all[index];
-        let node_of = |id: NodeId| self.replica_node(index, host_of(id));
+        let group = self.group;
+        let node_of = |id: NodeId| self.node(host_of(id));
         let is_intact = |id: &&NodeId| {
             let place = &group.places[host_of(**id)];
             let listed = configuration.incarnation(**id);
@@ -98,19 +91,36 @@ impl<A: Application> World<'_, A> {
             voters.is_empty() || 2 * voters.iter().filter(is_intact).count() > voters.len()
         })
     }
+}
 
+impl Group {
+    /// Records whether an inspection at `now` has found the group without its quorum. Returns for how
+    /// long that has been so, unless the group is being deleted.
+    fn track_loss(&mut self, is_lost: bool, now: Ns) -> Option<Ns> {
+        if !is_lost || self.stage.is_deletion() {
+            self.lost_since = None;
+            return None;
+        }
+
+        Some(now - *self.lost_since.get_or_insert(now))
+    }
+}
+
+impl ClusterView<'_> {
+    /// Returns whether this run lets the groups lose their replicas on `host` now.
+    pub(in crate::runtime::world) fn may_groups_lose(&self, host: usize) -> bool {
+        let mut groups = 0..self.groups.all.len();
+        self.groups.may_lose_quorums || groups.all(|group| self.group(group).tolerates_loss(host))
+    }
+}
+
+impl<A: Application> World<'_, A> {
     /// Returns for how long the inspections have found the group without its quorum, unless it has one or
     /// is being deleted.
     pub(in crate::runtime::world) fn track_loss(&mut self, index: usize) -> Option<Ns> {
         let now = self.now();
-        let is_lost = self.is_lost(index);
-        let group = &mut self.groups.all[index];
-        if !is_lost || group.stage.is_deletion() {
-            group.lost_since = None;
-            return None;
-        }
-
-        Some(now - *group.lost_since.get_or_insert(now))
+        let is_lost = self.group(index).is_lost();
+        self.groups.all[index].track_loss(is_lost, now)
     }
 
     pub(in crate::runtime::world) fn delete_lost_group(&mut self, index: usize) {

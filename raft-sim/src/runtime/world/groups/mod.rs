@@ -5,6 +5,7 @@
 //!
 //! | module | job |
 //! |---|---|
+//! | `view` | read-only access to the replicas of one group |
 //! | `layout` | the hosts and roles that the operator wants for a group |
 //! | `handles` | opening and closing the groups in each process |
 //! | `changes`, `operator_call` | learners, moves, deletion and re-creation |
@@ -21,17 +22,19 @@ mod operator_call;
 mod overdue;
 mod steps;
 mod trial;
+mod view;
 
 use core::cell::Cell;
 use std::{collections::BTreeMap, rc::Rc};
 
-use raft_core::{
-    ClusterId, ConfigAction, Configuration, Incarnation, LogIndex, Node, NodeId, Role,
-};
+use raft_core::{ClusterId, ConfigAction, Configuration, Incarnation, LogIndex, Node, NodeId};
 
-pub(super) use self::{changes::Stage, handles::GroupClients};
+pub(super) use self::{
+    changes::Stage,
+    handles::{GroupClients, Opening},
+    view::GroupView,
+};
 use self::{
-    handles::Opening,
     history::KnownReplica,
     idling::Observed,
     layout::{Layout, Pool},
@@ -39,17 +42,18 @@ use self::{
     steps::{Checker, Followed},
     trial::Trial,
 };
-use super::{World, clients::Caller, tasks::Duty};
+use super::{World, clients::Caller, operator::removes, tasks::Duty, view::ClusterView};
 use crate::{
     explain::evidence::Evidence,
     fault::fates::Fates,
-    oracle::{About, InGroup, Oracles, Phase, servers},
+    oracle::{About, Checked, InGroup, Oracles, Phase, servers},
     runtime::{
         Application,
         ledger::{Mismatch, SharedLedger},
     },
     schedule::{Schedule, swarm::has_named_groups},
     units::Ns,
+    world::observe::Watch,
 };
 
 /// The name of the group that gets the schedule's operations.
@@ -72,7 +76,7 @@ const CHANGE_ONE_IN: u64 = 12;
 #[derive(Default)]
 pub(super) struct Groups {
     /// Whether the steps of the replicas go into the trace.
-    pub(super) is_tracing: bool,
+    is_tracing: bool,
     all: Vec<Group>,
     pool: Pool,
     /// Whether a group may lose more replicas than it tolerates.
@@ -223,14 +227,7 @@ impl Groups {
     /// Stops placing replicas on the hosts that `action` removes. Returns `false` instead if one of
     /// them has replicas, which the manual forbids, or if no host would be left.
     pub(super) fn prepare_for(&mut self, action: &ConfigAction) -> bool {
-        let is_removed = |host: usize| {
-            let id = NodeId(host as u64 + 1);
-            match action {
-                ConfigAction::Remove { node } => *node == id,
-                ConfigAction::ReplaceVoters { voters, .. } => !voters.contains(&id),
-                _ => false,
-            }
-        };
+        let is_removed = |host: usize| removes(action, NodeId(host as u64 + 1));
 
         if self.is_empty() {
             return true;
@@ -256,6 +253,58 @@ impl Groups {
         let places = self.all.iter_mut().filter_map(|group| group.places.get_mut(host));
         places.for_each(|place| place.observed = None);
     }
+
+    /// Does for the ledgers of the groups what [`World::sync_ledger`] does for the main one.
+    pub(super) fn sync_ledgers(&self, watch: &mut Watch) {
+        for Group { name, ledger, .. } in &self.all {
+            let mut ledger = ledger.lock();
+            ledger.set_clock(watch.events.saturating_sub(1), watch.now);
+
+            for note in ledger.notes.iter_mut().flat_map(|notes| notes.drain(..)) {
+                let note = note.strip_prefix("runtime: ").unwrap_or(&note);
+                watch.note(|| format!("runtime: in group {name}: {note}"));
+            }
+            for mut fact in ledger.evidence.drain(..) {
+                if let Evidence::Output { text, .. } = &mut fact {
+                    text.push_str(&format!(" in group {name}"));
+                } else {
+                    fact = Evidence::InGroup { group: name.clone(), fact: fact.into() };
+                }
+                watch.record_evidence(|| [fact]);
+            }
+
+            for (defect, check) in ledger.checks.drain(..) {
+                watch.digest.word(defect as u64);
+                watch.record(defect.rule(), check.map_err(|broken| broken.in_group(name)));
+            }
+        }
+    }
+
+    /// Keeps the further steps of the replicas out of the trace.
+    pub(super) const fn stop_tracing(&mut self) {
+        self.is_tracing = false;
+    }
+}
+
+impl ClusterView<'_> {
+    /// Returns the number of log entries that the named groups keep on `host`.
+    pub(super) fn group_entries(&self, host: usize) -> u64 {
+        let replicas =
+            (0..self.groups.all.len()).filter_map(|group| self.group(group).any_replica(host));
+        replicas
+            .map(|RunningReplica { node, .. }| node.last().index.since(node.log_base().index))
+            .sum()
+    }
+
+    /// Checks that no idle replica on `host` caches more than the `budget` of bytes that the host
+    /// has for all.
+    pub(super) fn check_caches(&self, host: usize, budget: u64) -> Checked {
+        let id = self.servers[host].id;
+        let replicas =
+            (0..self.groups.all.len()).filter_map(|group| self.group(group).replica(host));
+        let idle = replicas.filter(|replica| replica.is_idle).map(|replica| replica.node);
+        servers::check_caches(id, idle, budget)
+    }
 }
 
 impl<'a, A: Application> World<'a, A> {
@@ -269,27 +318,6 @@ impl<'a, A: Application> World<'a, A> {
         self.groups.all.first().map_or(&self.ledger, |group| &group.ledger)
     }
 
-    /// Returns the running replica of the group's last generation on `host`.
-    fn replica(&self, group: usize, host: usize) -> Option<RunningReplica<'_>> {
-        let current = Opening::Member(self.groups.all[group].generation());
-        if self.opening(group, host) != Some(current) {
-            return None;
-        }
-        self.any_replica(group, host)
-    }
-
-    /// Returns the node of [`World::replica`].
-    fn replica_node(&self, group: usize, host: usize) -> Option<&Node> {
-        Some(self.replica(group, host)?.node)
-    }
-
-    /// Returns the host and the node of the group's leader with the highest term.
-    fn group_leader(&self, group: usize) -> Option<(usize, &Node)> {
-        let hosts = 0..self.servers.len();
-        let nodes = hosts.filter_map(|host| Some((host, self.replica_node(group, host)?)));
-        nodes.filter(|(_, node)| node.role() == Role::Leader).max_by_key(|(_, node)| node.term())
-    }
-
     /// Checks the replicas on `host` after a turn.
     pub(super) fn observe_groups(&mut self, host: usize) {
         if host >= self.servers.len() {
@@ -298,32 +326,6 @@ impl<'a, A: Application> World<'a, A> {
         for group in 0..self.groups.all.len() {
             self.observe_history(group, host);
             self.observe_idling(group, host);
-        }
-    }
-
-    /// Does for the ledgers of the groups what [`World::sync_ledger`] does.
-    pub(super) fn sync_group_ledgers(&mut self) {
-        for Group { name, ledger, .. } in &self.groups.all {
-            let mut ledger = ledger.lock();
-            ledger.set_clock(self.watch.events.saturating_sub(1), self.watch.now);
-
-            for note in ledger.notes.iter_mut().flat_map(|notes| notes.drain(..)) {
-                let note = note.strip_prefix("runtime: ").unwrap_or(&note);
-                self.watch.note(|| format!("runtime: in group {name}: {note}"));
-            }
-            for mut fact in ledger.evidence.drain(..) {
-                if let Evidence::Output { text, .. } = &mut fact {
-                    text.push_str(&format!(" in group {name}"));
-                } else {
-                    fact = Evidence::InGroup { group: name.clone(), fact: fact.into() };
-                }
-                self.watch.record_evidence(|| [fact]);
-            }
-
-            for (defect, check) in ledger.checks.drain(..) {
-                self.watch.digest.word(defect as u64);
-                self.watch.record(defect.rule(), check.map_err(|broken| broken.in_group(name)));
-            }
         }
     }
 
@@ -347,10 +349,10 @@ impl<'a, A: Application> World<'a, A> {
             return;
         }
 
-        self.groups.has_healed.set(self.phase != Some(Phase::Chaos));
+        self.groups.has_healed.set(!self.phases.is_in(Phase::Chaos));
         (0..self.groups.all.len()).for_each(|group| self.inspect_group(group));
 
-        match self.phase {
+        match self.phases.current() {
             Some(Phase::Quiesce) => self.advance_trial(),
             Some(Phase::Chaos) if !self.sizes.is_calm => self.disturb_groups(),
             _ => {}
@@ -359,7 +361,7 @@ impl<'a, A: Application> World<'a, A> {
 
     fn inspect_group(&mut self, group: usize) {
         self.groups.all[group].ledger.lock().check_pending();
-        if self.phase != Some(Phase::Chaos) {
+        if !self.phases.is_in(Phase::Chaos) {
             self.give_up_if_lost(group);
         }
         for host in 0..self.servers.len() {
@@ -392,11 +394,11 @@ impl<'a, A: Application> World<'a, A> {
         let Some(caller) = self.group_caller(index, host) else { return };
         let Some(clients) = self.group_clients(host) else { return };
 
-        let incarnation = self.replica_node(index, host).map(|node| node.status().incarnation);
+        let incarnation = self.group(index).node(host).map(|node| node.status().incarnation);
         let id = self.servers[host].id;
         let (action, call) = match ((word >> 16) % 3, incarnation) {
             (0, Some(incarnation))
-                if !group.is_on_disk && self.group_tolerates_loss(index, host) =>
+                if !group.is_on_disk && self.group(index).tolerates_loss(host) =>
             {
                 let call = clients.runtime.delete(&name);
                 self.groups.all[index].doomed.push(incarnation);
@@ -413,22 +415,5 @@ impl<'a, A: Application> World<'a, A> {
             Some(call) => _ = self.spawn(host, Duty::Background, |_| call),
             None => self.close_group(index, host),
         }
-    }
-
-    /// Checks that no idle replica on `host` caches more bytes than the host allows for all.
-    pub(super) fn check_caches(&mut self, host: usize) {
-        let id = self.servers[host].id;
-        let budget = self.sizes.storage.cache_bytes;
-        let replicas = (0..self.groups.all.len()).filter_map(|group| self.replica(group, host));
-        let idle = replicas.filter(|replica| replica.is_idle).map(|replica| replica.node);
-        self.record(servers::check_caches(id, idle, budget));
-    }
-
-    /// Returns the number of log entries that the named groups keep on `host`.
-    pub(super) fn group_entries(&self, host: usize) -> u64 {
-        let replicas = (0..self.groups.all.len()).filter_map(|group| self.any_replica(group, host));
-        replicas
-            .map(|RunningReplica { node, .. }| node.last().index.since(node.log_base().index))
-            .sum()
     }
 }

@@ -1,64 +1,27 @@
 //! Finds the named group that is stuck in a stalled run, and the goal that it has missed.
 
-use super::{super::World, changes::Stage};
-use crate::{explain::evidence::Overdue, oracle::Phase, runtime::Application};
+use super::{super::view::ClusterView, GroupView, changes::Stage};
+use crate::{explain::evidence::Overdue, oracle::Phase};
 
-impl<A: Application> World<'_, A> {
-    /// Returns the most basic goal of `phase` that a named group has not reached.
-    pub(in crate::runtime::world) fn overdue_group(&self, phase: Phase) -> Option<Overdue> {
-        let awaited = self.awaited_groups(phase);
-        if awaited == 0 {
-            return None;
-        }
-
-        let searches = [Self::missing_leader, Self::missing_member, Self::missing_rest];
-        let searches = if phase == Phase::Quiesce { &searches[..] } else { &searches[..2] };
-        let found = searches
-            .iter()
-            .find_map(|search| (0..awaited).find_map(|group| Some((group, search(self, group)?))));
-
-        let (group, overdue) = found.unwrap_or_else(|| (0, Overdue::default()));
-        Some(Overdue { group: Some(self.groups.all[group].name.clone()), ..overdue })
-    }
-
-    /// Returns whether the main group, or a named group for which `phase` waits, has no leader. A group
-    /// that is being deleted needs none.
-    pub(in crate::runtime::world) fn lacks_leader(&self, phase: Phase) -> bool {
-        let is_leaderless = |group: usize| {
-            !self.groups.all[group].stage.is_deletion() && self.group_leader(group).is_none()
-        };
-        self.leader().is_none() || (0..self.awaited_groups(phase)).any(is_leaderless)
-    }
-
-    /// Returns the number of named groups, counted from the first, for which `phase` waits.
-    const fn awaited_groups(&self, phase: Phase) -> usize {
-        match phase {
-            Phase::Quiesce => self.groups.all.len(),
-            // The earlier phases wait only for the clients, which use the first group unless a
-            // minority is isolated.
-            _ if !self.groups.is_empty() && self.isolated.is_empty() => 1,
-            _ => 0,
-        }
-    }
-
-    fn missing_leader(&self, group: usize) -> Option<Overdue> {
-        if self.groups.all[group].stage.is_deletion() {
+impl GroupView<'_> {
+    fn missing_leader(&self) -> Option<Overdue> {
+        if self.group.stage.is_deletion() {
             let text = "the deletion of the group had to finish".to_owned();
             return Some(Overdue { text, ..Overdue::default() });
         }
 
-        self.group_leader(group).is_none().then(Overdue::default)
+        self.leader().is_none().then(Overdue::default)
     }
 
-    fn missing_member(&self, group: usize) -> Option<Overdue> {
-        let (_, leader) = self.group_leader(group)?;
+    fn missing_member(&self) -> Option<Overdue> {
+        let (_, leader) = self.leader()?;
         let configuration = leader.configuration_in_force_ref();
-        let wanted = &self.groups.all[group];
+        let wanted = self.group;
 
         self.servers.iter().enumerate().find_map(|(host, server)| {
             let id = server.id;
             let must_vote = wanted.layout.voters.contains(&host);
-            let step = match self.replica_node(group, host) {
+            let step = match self.node(host) {
                 _ if wanted.places[host].leftover.is_some() => "delete its outdated replica",
                 _ if !wanted.layout.has_member(host) => {
                     configuration.is_member(id).then_some("be removed from the configuration")?
@@ -76,21 +39,64 @@ impl<A: Application> World<'_, A> {
         })
     }
 
-    fn missing_rest(&self, group: usize) -> Option<Overdue> {
-        if self.groups.all[group].stage != Stage::Serving {
+    fn missing_rest(&self) -> Option<Overdue> {
+        if self.group.stage != Stage::Serving {
             let text = "the operator's change of the members had to finish".to_owned();
             return Some(Overdue { text, ..Overdue::default() });
         }
 
-        let mut replicas = (0..self.servers.len()).filter_map(|host| self.replica(group, host));
+        let mut replicas = (0..self.servers.len()).filter_map(|host| self.replica(host));
         let awake = replicas.find(|replica| !replica.is_idle)?.node;
         Some(Overdue::of(awake.id().0, "go idle"))
     }
 }
 
+impl ClusterView<'_> {
+    /// Returns the most basic goal of `phase` that a named group has not reached.
+    pub(in crate::runtime::world) fn overdue_group(&self, phase: Phase) -> Option<Overdue> {
+        let awaited = self.awaited_groups(phase);
+        if awaited == 0 {
+            return None;
+        }
+
+        let searches =
+            [GroupView::missing_leader, GroupView::missing_member, GroupView::missing_rest];
+        let searches = if phase == Phase::Quiesce { &searches[..] } else { &searches[..2] };
+        let found = searches.iter().find_map(|search| {
+            (0..awaited).find_map(|group| Some((group, search(&self.group(group))?)))
+        });
+
+        let (group, overdue) = found.unwrap_or_else(|| (0, Overdue::default()));
+        Some(Overdue { group: Some(self.groups.all[group].name.clone()), ..overdue })
+    }
+
+    /// Returns whether the main group, or a named group for which `phase` waits, has no leader. A group
+    /// that is being deleted needs none.
+    pub(in crate::runtime::world) fn lacks_leader(&self, phase: Phase) -> bool {
+        let is_leaderless = |group: usize| {
+            !self.groups.all[group].stage.is_deletion() && self.group(group).leader().is_none()
+        };
+        self.leader().is_none() || (0..self.awaited_groups(phase)).any(is_leaderless)
+    }
+
+    /// Returns the number of named groups, counted from the first, for which `phase` waits.
+    fn awaited_groups(&self, phase: Phase) -> usize {
+        match phase {
+            Phase::Quiesce => self.groups.all.len(),
+            // The earlier phases wait only for the clients, which use the first group unless a
+            // minority is isolated.
+            _ if !self.groups.is_empty() && self.partitions.isolated().is_empty() => 1,
+            _ => 0,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use super::{super::changes::Deletion, *};
+    use super::{
+        super::{super::World, changes::Deletion},
+        *,
+    };
     use crate::{outcome::RunOptions, runtime::sample::Sample, schedule::swarm};
 
     /// Calls `test` with a cluster that has named groups and no faults, and has not run yet.
@@ -109,7 +115,7 @@ mod tests {
     fn elect_leaders(world: &mut World<'_, Sample>) {
         for round in 1..=100 {
             world.run_until(round * world.sizes.round_ns);
-            if !world.lacks_leader(Phase::Quiesce) {
+            if !world.cluster().lacks_leader(Phase::Quiesce) {
                 return;
             }
         }
@@ -120,7 +126,7 @@ mod tests {
         for host in 0..world.servers.len() {
             world.close_group(group, host);
         }
-        while world.group_leader(group).is_some() {
+        while world.group(group).leader().is_some() {
             let before = world.now();
             world.run_until(before + 1);
             assert!(world.now() > before, "the run has ended, but the group is still open");
@@ -130,8 +136,8 @@ mod tests {
     #[test]
     fn the_main_group_needs_a_leader_although_no_named_group_is_awaited() {
         with_cluster(|world| {
-            world.isolated.push(0);
-            assert!(world.lacks_leader(Phase::Settle));
+            world.partitions.isolate(0);
+            assert!(world.cluster().lacks_leader(Phase::Settle));
         });
     }
 
@@ -141,8 +147,8 @@ mod tests {
             elect_leaders(world);
             close_everywhere(world, world.groups.all.len() - 1);
 
-            assert!(world.lacks_leader(Phase::Quiesce));
-            assert!(!world.lacks_leader(Phase::Settle));
+            assert!(world.cluster().lacks_leader(Phase::Quiesce));
+            assert!(!world.cluster().lacks_leader(Phase::Settle));
         });
     }
 
@@ -151,10 +157,10 @@ mod tests {
         with_cluster(|world| {
             elect_leaders(world);
             close_everywhere(world, 0);
-            assert!(world.lacks_leader(Phase::Settle));
+            assert!(world.cluster().lacks_leader(Phase::Settle));
 
-            world.isolated.push(0);
-            assert!(!world.lacks_leader(Phase::Settle));
+            world.partitions.isolate(0);
+            assert!(!world.cluster().lacks_leader(Phase::Settle));
         });
     }
 
@@ -165,11 +171,11 @@ mod tests {
             close_everywhere(world, 1);
 
             world.groups.all[1].stage = Stage::Removing(0);
-            assert!(world.lacks_leader(Phase::Quiesce));
+            assert!(world.cluster().lacks_leader(Phase::Quiesce));
 
             for step in [Stage::Closing, Stage::Deleting] {
                 world.groups.all[1].stage = step(Deletion::Everywhere);
-                assert!(!world.lacks_leader(Phase::Quiesce));
+                assert!(!world.cluster().lacks_leader(Phase::Quiesce));
             }
         });
     }

@@ -1,9 +1,15 @@
 //! Checks the steps of the named groups' replicas with the same oracles as those of the main group.
 
-use raft_core::{Incarnation, LogIndex, Node, NodeId, driver::MemoryLog};
+use raft_core::{
+    Incarnation, LogIndex, Node, NodeId,
+    driver::{MemoryLog, Step},
+};
 use raft_json::json;
 
-use super::super::{World, host_of, oracles, rollback::Suspect, tapes::Tape};
+use super::{
+    super::{World, host_of, oracles, rollback::Suspect, tapes::Tape},
+    Group, Groups,
+};
 use crate::{
     explain::evidence::Evidence,
     oracle::{Observation, Oracles, coverage::Point, servers},
@@ -75,6 +81,77 @@ impl Checker {
         }
         Ok(())
     }
+
+    /// Moves the latest steps into the trace of the `run`, as those of `generation` of the group
+    /// `name`. `stopped` is a node that has stopped since.
+    fn trace_steps(
+        &mut self,
+        name: &str,
+        generation: usize,
+        stopped: Option<NodeId>,
+        run: &mut Watch,
+    ) {
+        for line in self.watch.take_lines(stopped) {
+            run.record_evidence(|| {
+                [Evidence::GroupStep { group: name.to_owned(), generation, line: json!(line) }]
+            });
+        }
+    }
+
+    /// Makes the violation of the group `name`, if there is one, that of the `run`.
+    fn pass_violation(&mut self, name: &str, run: &mut Watch) {
+        let Some(mut broken) = self.watch.broken.take() else { return };
+        self.watch.violation = None;
+
+        broken.reason.push_str(&format!(", in group {name}"));
+        run.report(&broken.in_group(name));
+    }
+}
+
+impl Groups {
+    /// Checks the `steps` of the replica on `host`, whose start its generation's checker has seen.
+    fn check_steps(
+        &mut self,
+        group_index: usize,
+        generation: usize,
+        host: usize,
+        steps: &[Step],
+        run: &mut Watch,
+    ) {
+        let Group { name, checkers, .. } = &mut self.all[group_index];
+        let Some(checker) = checkers.get_mut(&generation) else { return };
+        checker.watch.now = run.now;
+        if let Some((_, replica)) = &mut checker.replicas[host] {
+            for step in steps {
+                checker.reporter.step(&mut checker.watch, replica, run.now, step);
+            }
+        }
+
+        if self.is_tracing {
+            checker.trace_steps(name, generation, None, run);
+        }
+        checker.pass_violation(name, run);
+    }
+
+    /// Reports the end of the replica on `host`, if the oracles know it as running.
+    fn stop_following(&mut self, group_index: usize, host: usize, run: &mut Watch) {
+        let Group { name, checkers, places, .. } = &mut self.all[group_index];
+        let Some(Followed { generation, suspect: None, .. }) = places[host].followed.take() else {
+            return;
+        };
+        let Some(checker) = checkers.get_mut(&generation) else { return };
+        checker.watch.now = run.now;
+        if let Some((_, replica)) = &checker.replicas[host] {
+            // Only the next boot shows which writes in flight have survived, and checks them.
+            let power_loss = false;
+            let writes_lost = 0;
+            checker.watch.see(replica.crashed(power_loss, writes_lost));
+        }
+
+        if self.is_tracing {
+            checker.trace_steps(name, generation, Some(NodeId(host as u64 + 1)), run);
+        }
+    }
 }
 
 impl<A: Application> World<'_, A> {
@@ -98,16 +175,19 @@ impl<A: Application> World<'_, A> {
     }
 
     fn start_following(&mut self, group_index: usize, host: usize, tape: Tape) {
-        let generation = self.opening(group_index, host).and_then(|opening| opening.generation());
+        let generation =
+            self.group(group_index).opening(host).and_then(|opening| opening.generation());
         let Some((generation, (node, log))) = generation.zip(tape.take_boot()) else { return };
-        self.stop_following(group_index, host);
+        self.groups.stop_following(group_index, host, &mut self.watch);
         self.count(Point::GroupOpened);
 
         let loss = self.checker(group_index, generation).boot(host, &node, &log).err();
         let loss =
             loss.map(|loss| format!("in group {}, {loss}", self.groups.all[group_index].name));
         let suspect = match loss {
-            Some(loss) if self.may_be_rolled_back(host) => Some(Suspect::new(&node, loss)),
+            Some(loss) if self.servers[host].may_be_rolled_back() => {
+                Some(Suspect::new(&node, loss))
+            }
             loss => {
                 self.record(servers::check_start(node.id(), loss));
                 None
@@ -139,69 +219,18 @@ impl<A: Application> World<'_, A> {
                 self.on_unnoticed_group_rollback(group_index, host, counted_by);
             }
         } else {
-            let Checker { watch, reporter, replicas } = self.checker(group_index, generation);
-            if let Some((_, replica)) = &mut replicas[host] {
-                for step in &steps {
-                    reporter.step(watch, replica, watch.now, step);
-                }
-            }
-            self.record_group_steps(group_index, generation, None);
-            self.adopt_violation(group_index, generation);
+            self.groups.check_steps(group_index, generation, host, &steps, &mut self.watch);
         }
 
         if has_ended {
-            self.stop_following(group_index, host);
+            self.groups.stop_following(group_index, host, &mut self.watch);
         }
     }
 
     fn on_unnoticed_group_rollback(&mut self, group_index: usize, host: usize, counted_by: NodeId) {
         let followed = self.followed_mut(group_index, host).take();
         let Some(suspect) = followed.and_then(|followed| followed.suspect) else { return };
-        let counted_by = self.replica_node(group_index, host_of(counted_by)).cloned();
+        let counted_by = self.group(group_index).node(host_of(counted_by)).cloned();
         self.on_unnoticed_rollback(&suspect, counted_by.as_ref());
-    }
-
-    fn stop_following(&mut self, group_index: usize, host: usize) {
-        let followed = self.followed_mut(group_index, host).take();
-        let Some(Followed { generation, suspect: None, .. }) = followed else { return };
-
-        let Checker { watch, replicas, .. } = self.checker(group_index, generation);
-        if let Some((_, replica)) = &replicas[host] {
-            // Only the next boot shows which writes in flight have survived, and checks them.
-            let power_loss = false;
-            let writes_lost = 0;
-            watch.see(replica.crashed(power_loss, writes_lost));
-        }
-        self.record_group_steps(group_index, generation, Some(self.servers[host].id));
-    }
-
-    /// Moves the latest steps of a group into the trace of the run.
-    fn record_group_steps(
-        &mut self,
-        group_index: usize,
-        generation: usize,
-        stopped: Option<NodeId>,
-    ) {
-        if !self.groups.is_tracing {
-            return;
-        }
-
-        for line in self.checker(group_index, generation).watch.take_lines(stopped) {
-            let name = self.groups.all[group_index].name.clone();
-            self.watch.record_evidence(|| {
-                [Evidence::GroupStep { group: name, generation, line: json!(line) }]
-            });
-        }
-    }
-
-    /// Makes the violation of a group that of the run.
-    fn adopt_violation(&mut self, group_index: usize, generation: usize) {
-        let watch = &mut self.checker(group_index, generation).watch;
-        let Some(mut broken) = watch.broken.take() else { return };
-        watch.violation = None;
-
-        let name = &self.groups.all[group_index].name;
-        broken.reason.push_str(&format!(", in group {name}"));
-        self.watch.report(&broken.in_group(name));
     }
 }

@@ -9,7 +9,10 @@
 
 use raft_core::Term;
 
-use super::{super::World, CHOOSE_TRIAL, Duty, GROUPS, Groups};
+use super::{
+    super::{World, partitions::links_of},
+    CHOOSE_TRIAL, Duty, GROUPS, Groups,
+};
 use crate::{
     oracle::{Phase, groups::Awakening},
     runtime::Application,
@@ -78,21 +81,16 @@ impl Groups {
             experiment.has_seen_repair |= self.all[experiment.group].layout.has_member(host);
         }
     }
+
+    /// Returns whether the trial is over, or the run has no named groups.
+    pub(in crate::runtime::world) const fn have_passed(&self) -> bool {
+        self.is_empty() || matches!(self.trial, Trial::Passed)
+    }
 }
 
 impl<A: Application> World<'_, A> {
-    pub(in crate::runtime::world) fn have_groups_passed(&self) -> bool {
-        self.groups.is_empty() || matches!(self.groups.trial, Trial::Passed)
-    }
-
-    pub(in crate::runtime::world) fn describe_groups(&self) -> String {
-        let groups: Vec<_> =
-            (0..self.groups.all.len()).map(|index| self.describe_group(index)).collect();
-        groups.join(". ")
-    }
-
     pub(super) fn advance_trial(&mut self) {
-        let is_at_rest = !self.has_tasks(Duty::Progress) && self.are_groups_at_rest();
+        let is_at_rest = !self.has_tasks(Duty::Progress) && self.cluster().are_groups_at_rest();
         self.groups.trial = match self.groups.trial {
             Trial::Running(experiment) => match self.run_experiment(experiment) {
                 Some(experiment) => {
@@ -101,7 +99,7 @@ impl<A: Application> World<'_, A> {
                 }
                 None => Trial::Recovering,
             },
-            _ if !is_at_rest || !self.has_converged() => return,
+            _ if !is_at_rest || !self.cluster().has_converged() => return,
             Trial::Settling => {
                 (0..self.groups.all.len()).for_each(|group| self.use_group(group, self.operator()));
                 Trial::Used
@@ -125,7 +123,7 @@ impl<A: Application> World<'_, A> {
     fn begin_experiment(&mut self) -> Option<Experiment> {
         let word = self.fates.choose(CHOOSE_TRIAL, 0, u64::MAX);
         let group = (word % GROUPS) as usize;
-        let (host, leader) = self.group_leader(group)?;
+        let (host, leader) = self.group(group).leader()?;
         let id = leader.id();
         let term = leader.term();
         let name = self.groups.all[group].name.clone();
@@ -143,7 +141,7 @@ impl<A: Application> World<'_, A> {
             LeaderFault::None => {}
             LeaderFault::Kill => _ = self.kill(host, Ns::MAX),
             LeaderFault::PowerLoss => _ = self.power_off(host, Ns::MAX),
-            LeaderFault::Partition => _ = self.cut(self.links_of(host, self.hosts.len()), Ns::MAX),
+            LeaderFault::Partition => _ = self.cut(links_of(host, self.hosts.len()), Ns::MAX),
         }
 
         let members = self.groups.all[group].layout.members();
@@ -167,7 +165,9 @@ impl<A: Application> World<'_, A> {
         // A member that finds corruption only now is a second failure, and its repair changes the
         // membership of the group.
         let has_stopped = |host: &usize| {
-            *host != leader && self.servers[*host].damage.is_some() && self.node(*host).is_none()
+            *host != leader
+                && self.servers[*host].damage.is_some()
+                && self.hosts[*host].node().is_none()
         };
         let is_disturbed = experiment.has_seen_repair || members.iter().any(has_stopped);
         // The group is not to blame either if its client knows only the address of the failed host.
@@ -177,7 +177,7 @@ impl<A: Application> World<'_, A> {
         }
 
         let name = &self.groups.all[group].name;
-        self.record(self.awakening(experiment).check(name, || self.describe_group(group)));
+        self.record(self.awakening(experiment).check(name, || self.group(group).describe()));
 
         if !has_written && write_at <= self.now() {
             let member = members.into_iter().find(|host| *host != leader);
@@ -197,8 +197,7 @@ impl<A: Application> World<'_, A> {
 
     /// Brings the host of the former `leader` back.
     fn end_experiment(&mut self, leader: usize) {
-        self.cuts.clear();
-        self.net.heal(self.watch.now);
+        self.partitions.heal(&mut self.net, self.watch.now);
         self.start(leader);
     }
 
@@ -211,7 +210,7 @@ impl<A: Application> World<'_, A> {
         Awakening {
             leader: self.servers[leader].id,
             term,
-            other_voters: others.filter_map(|host| self.replica_node(group, *host)).collect(),
+            other_voters: others.filter_map(|host| self.group(group).node(*host)).collect(),
             silence_ns: has_failed.then(|| self.now() - began_at),
             waited_ns: is_pending.then(|| self.now() - write_at),
             disk_write_ns: self.sizes.write_ns,

@@ -40,17 +40,19 @@ impl<A: Application> World<'_, A> {
             changes_group || duties.into_iter().any(|duty| process.caller.tasks.has(duty));
         let is_joining = self.servers.get(host).is_some_and(|server| {
             let is_blank = server.node().is_some_and(|node| node.configuration.is_blank());
-            server.must_join
+            server.replacement.must_join()
                 || server.is_being_repaired
                 || (server.start == Start::Join && is_blank)
         });
         let needs_cluster = has_calls || is_joining;
-        if !needs_cluster || self.isolated.contains(&host) {
+        if !needs_cluster || self.partitions.isolated().contains(&host) {
             return false;
         }
 
-        let mut members = self.members();
-        members.retain(|member| self.node(*member).is_some() && !self.isolated.contains(member));
+        let mut members = self.cluster().members();
+        members.retain(|member| {
+            self.hosts[*member].node().is_some() && !self.partitions.isolated().contains(member)
+        });
         let is_known = |member: &usize| {
             let address = self.servers[*member].address();
             self.hosts[host].seeds.contains(&address) || process.dialed.contains(&address)

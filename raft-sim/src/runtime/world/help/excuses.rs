@@ -3,30 +3,17 @@
 
 use raft_core::{Configuration, NodeId, driver::NodeState};
 
-use super::super::{World, servers::Server};
+use super::super::{World, server_set::Servers, servers::Server};
 use crate::{
     oracle::{Phase, coverage::Point},
     runtime::Application,
 };
 
-impl<A: Application> World<'_, A> {
-    /// Ends the run, because Raft guarantees nothing once `node` acts without its durable writes.
-    pub(in crate::runtime::world) fn excuse_rollback(&mut self, node: NodeId, loss: &str) {
-        self.count(Point::LostInRollback);
-        self.excused = Some(format!("data was lost in a rollback of {node}: {loss}"));
-        self.phase = None;
-    }
-
-    /// Excuses the run, which is not [recoverable](World::is_recoverable), from the goal of `phase`.
-    pub(in crate::runtime::world) fn excuse_lost_quorum(&mut self, phase: Phase, missing: &str) {
-        self.count(Point::LostQuorum);
-        self.excused = Some(format!("the data of a quorum was lost: {phase:?}: {missing}"));
-    }
-
+impl Servers {
     /// Returns whether the intact disks form a quorum of every configuration that may be in effect, or
     /// can elect a leader that overwrites the uncommitted ones.
     pub(in crate::runtime::world) fn is_recoverable(&self) -> bool {
-        let nodes = || self.servers.iter().filter_map(Server::node);
+        let nodes = || self.iter().filter_map(Server::node);
         let committed = || nodes().filter(|node| node.configuration_index <= node.commit);
         let oldest = committed().map(|node| node.configuration_index).max().unwrap_or_default();
 
@@ -87,5 +74,20 @@ impl<A: Application> World<'_, A> {
 
         let newest = |nodes: &[&NodeState]| nodes.iter().map(|node| node.last).max();
         newest(&data) >= newest(&witnesses) && data.len() >= data_min
+    }
+}
+
+impl<A: Application> World<'_, A> {
+    /// Ends the run, because Raft guarantees nothing once `node` acts without its durable writes.
+    pub(in crate::runtime::world) fn excuse_rollback(&mut self, node: NodeId, loss: &str) {
+        self.count(Point::LostInRollback);
+        self.phases.excuse(format!("data was lost in a rollback of {node}: {loss}"));
+        self.phases.end_run();
+    }
+
+    /// Excuses the run, which is not [recoverable](Servers::is_recoverable), from the goal of `phase`.
+    pub(in crate::runtime::world) fn excuse_lost_quorum(&mut self, phase: Phase, missing: &str) {
+        self.count(Point::LostQuorum);
+        self.phases.excuse(format!("the data of a quorum was lost: {phase:?}: {missing}"));
     }
 }

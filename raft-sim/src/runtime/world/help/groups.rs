@@ -14,19 +14,19 @@ const LOST_ROUNDS: u64 = 20;
 impl<A: Application> World<'_, A> {
     /// Returns the step that gives the group the members that the operator has asked for, if it needs one.
     pub(in crate::runtime::world) fn correct_members(&mut self, group: usize) -> Option<Stage> {
-        if let Some(host) = self.returned_member(group) {
+        if let Some(host) = self.group(group).returned_member() {
             self.count(Point::HelpRepeatRemoval);
             return Some(Stage::Removing(host));
         }
 
-        let host = self.deleted_learner(group)?;
+        let host = self.group(group).deleted_learner()?;
         self.count(Point::HelpAddLearner);
         Some(Stage::AddingLearner(host))
     }
 
     /// Decides whether to delete the replica on `host` although no procedure asks for that.
     pub(in crate::runtime::world) fn give_up_replica(&mut self, group: usize, host: usize) -> bool {
-        let is_useless = self.is_replica_useless(group, host);
+        let is_useless = self.group(group).is_replica_useless(host);
         if is_useless {
             self.count(Point::HelpDeleteReplica);
         }
@@ -44,7 +44,7 @@ impl<A: Application> World<'_, A> {
         self.delete_lost_group(group);
 
         // A generation that fails without a new loss is not given up, so the phase still ends.
-        if let Some(phase) = self.phase {
+        if let Some(phase) = self.phases.current() {
             self.set_limit(phase);
         }
     }

@@ -23,7 +23,7 @@ impl<A: Application> World<'_, A> {
         self.restart_failed_machines();
         self.track_lost_disks();
         self.make_next_request();
-        if self.phase != Some(Phase::Chaos) {
+        if !self.phases.is_in(Phase::Chaos) {
             self.restart_stranded_processes();
         }
     }

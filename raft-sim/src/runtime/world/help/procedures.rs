@@ -5,24 +5,51 @@ use core::time::Duration;
 use raft_core::{ConfigAction, ConfigChange, ConfigExpect, Configuration, LogIndex, Node};
 use raft_runtime::{Admin, Limits, engine::Start, store::StoreError};
 
-use super::super::{Event, World, servers::Server, tasks::Duty};
+use super::super::{Event, World, servers::Server, tasks::Duty, view::ClusterView};
 use crate::{
     oracle::{Phase, coverage::Point, servers},
-    runtime::Application,
+    runtime::{Application, ledger::SharedLedger},
     schedule::Operation,
     story::words,
 };
 
-impl<A: Application> World<'_, A> {
+impl ClusterView<'_> {
     /// Returns the entry at which the status of the server on `host` reports a failure.
     fn failed_entry(&self, host: usize) -> Option<LogIndex> {
         Some(self.node(host).and_then(Node::apply_halted)?.index)
     }
 
+    /// Returns the newest entry at which a member has failed, as all others will.
+    fn poisoned_entry(&self, ledger: &SharedLedger) -> Option<LogIndex> {
+        // A server that has been removed never learns of the skip.
+        let configuration = self.settled_configuration();
+        let is_member = |host: &usize| {
+            configuration.is_none_or(|members| members.is_member(self.servers[*host].id))
+        };
+
+        let failed =
+            (0..self.servers.len()).filter(is_member).filter_map(|host| self.failed_entry(host));
+        failed.filter(|index| ledger.lock().poisoned.contains(index)).max()
+    }
+
+    /// Returns whether the server on `host` takes itself for one of only two voters, although the other
+    /// has a quorum alone by now. It does not wait for a repair, so the operator must replace its disk.
+    fn has_missed_its_demotion(&self, host: usize) -> bool {
+        let server = &self.servers[host];
+        let votes = |configuration: &Configuration| configuration.is_voter(server.id);
+        self.servers.len() == 2
+            && server.node().is_some_and(|node| votes(&node.configuration))
+            && self
+                .settled_configuration()
+                .is_some_and(|members| !members.is_joint() && !votes(members))
+    }
+}
+
+impl<A: Application> World<'_, A> {
     /// Restarts each server whose state machine has failed on a command that the others can apply.
     pub(super) fn restart_failed_machines(&mut self) {
         for host in 0..self.servers.len() {
-            let Some(index) = self.failed_entry(host) else { continue };
+            let Some(index) = self.cluster().failed_entry(host) else { continue };
             if self.ledger.lock().poisoned.contains(&index) || self.servers[host].restart.is_some()
             {
                 continue;
@@ -34,7 +61,7 @@ impl<A: Application> World<'_, A> {
             self.record(servers::check_machine_failure(
                 id,
                 index,
-                was_broken || self.has_disk_faults,
+                was_broken || self.servers.has_disk_faults(),
             ));
 
             self.count(Point::HelpRestartMachine);
@@ -53,8 +80,10 @@ impl<A: Application> World<'_, A> {
         let server = &self.servers[host];
         let is_beyond_repair = if error.is_corruption() {
             // Without a quorum of the others, the directory may hold the last copy of some data.
-            let is_dispensable = self.settled_configuration().is_some() && self.is_recoverable();
-            self.has_missed_its_demotion(host) || (is_dispensable && server.is_unrecognizable())
+            let is_dispensable =
+                self.cluster().settled_configuration().is_some() && self.servers.is_recoverable();
+            self.cluster().has_missed_its_demotion(host)
+                || (is_dispensable && server.is_unrecognizable())
         } else {
             // This error asks for an empty directory, and shows that no data is left.
             matches!(error, StoreError::NotEmpty { .. }) && server.is_unrecognizable()
@@ -70,7 +99,7 @@ impl<A: Application> World<'_, A> {
     /// Compares the members' disks with those that exist, and starts a replacement once its lost
     /// predecessor has been removed.
     pub(super) fn track_lost_disks(&mut self) {
-        let Some(configuration) = self.settled_configuration().cloned() else { return };
+        let Some(configuration) = self.cluster().settled_configuration().cloned() else { return };
 
         for host in 0..self.servers.len() {
             let server = &mut self.servers[host];
@@ -83,56 +112,26 @@ impl<A: Application> World<'_, A> {
                 && listed.0 != 0;
 
             if is_other {
-                server.is_lost |= is_rejected;
-            } else if server.is_lost && server.start != Start::Join {
+                if is_rejected {
+                    server.replacement.on_rejected();
+                }
+            } else if server.replacement.is_lost() && server.start != Start::Join {
                 self.begin_event("operator", host);
                 self.kill(host, 0);
                 self.replace_disk(host);
-            } else if server.is_lost {
-                server.is_lost = false;
-                server.is_held = false;
-                server.is_removal_requested = false;
+            } else if server.replacement.is_lost() {
+                server.replacement.on_removed();
                 self.push_after(0, Event::Start { host });
-            } else if server.is_damaged_too_early && !server.is_removal_pending {
-                self.check_early_replacement(host, &configuration);
+            } else if server.replacement.must_start_again(
+                server.id,
+                &configuration,
+                server.is_being_repaired,
+            ) {
+                self.begin_event("operator", host);
+                self.count(Point::HelpReplaceDisk);
+                self.kill(host, 0);
+                self.replace_disk(host);
             }
-        }
-    }
-
-    /// Notes whether the damaged server on `host` is a replacement that a removal can still hit.
-    ///
-    /// Without `MEMBERS`, it cannot be told from the lost member, so it is repaired in that member's
-    /// place. The removal then applies to it, as it must if an operator retires a damaged server.
-    pub(in crate::runtime::world) fn note_early_damage(&mut self, host: usize) {
-        let server = &mut self.servers[host];
-        let is_early = server.is_lost || server.is_removal_pending;
-        server.is_damaged_too_early |= is_early && server.may_have_lost_record();
-    }
-
-    /// Notes whether the log `line` of an early replacement says that its repair will not add it.
-    pub(in crate::runtime::world) fn note_reported_removal(&mut self, host: usize, line: &str) {
-        if let Some(server) = self.servers.get_mut(host)
-            && server.is_damaged_too_early
-        {
-            server.has_reported_removal |=
-                line.contains("removed during its repair") || line.contains("waits to be added");
-        }
-    }
-
-    /// Starts the replacement on `host` on an empty directory again, if the removal has left it out.
-    fn check_early_replacement(&mut self, host: usize, configuration: &Configuration) {
-        let server = &mut self.servers[host];
-        // A repair itself takes the server out of the configuration for a moment.
-        let may_return = server.is_being_repaired && !server.has_reported_removal;
-
-        if configuration.is_voter(server.id) || !server.must_join {
-            server.is_damaged_too_early = false;
-            server.has_reported_removal = false;
-        } else if !configuration.is_member(server.id) && !may_return {
-            self.begin_event("operator", host);
-            self.count(Point::HelpReplaceDisk);
-            self.kill(host, 0);
-            self.replace_disk(host);
         }
     }
 
@@ -141,39 +140,29 @@ impl<A: Application> World<'_, A> {
         let operator =
             self.caller(self.operator()).filter(|caller| !caller.tasks.has(Duty::Repair));
         let Some(admin) = operator.map(|operator| operator.admin()) else { return };
-        for server in &mut self.servers {
-            server.is_removal_pending = false;
+        for server in self.servers.iter_mut() {
+            server.replacement.on_calls_returned();
         }
 
-        let configuration = self.settled_configuration();
-        let is_healed = self.phase != Some(Phase::Chaos);
+        let configuration = self.cluster().settled_configuration();
+        let is_healed = !self.phases.is_in(Phase::Chaos);
         let is_listed =
             |server: &Server| configuration.is_some_and(|members| members.is_member(server.id));
 
-        if let Some(index) = self.poisoned_entry() {
+        if let Some(index) = self.cluster().poisoned_entry(&self.ledger) {
             self.skip(admin, index);
         } else if is_healed && configuration.is_some_and(|members| members.parts().explicit_leave) {
             self.leave_joint(&admin);
         } else if let Some(host) =
-            self.servers.iter().position(|server| server.is_lost && is_listed(server))
+            self.servers.iter().position(|server| server.replacement.is_lost() && is_listed(server))
         {
             self.remove_lost_disk(&admin, host);
-        } else if self.lacks_sessions && is_healed && self.phase != Some(Phase::Quiesce) {
+        } else if self.operator_notes.lacks_sessions()
+            && is_healed
+            && !self.phases.is_in(Phase::Quiesce)
+        {
             self.allow_more_sessions(admin);
         }
-    }
-
-    /// Returns the newest entry at which a member has failed, as all others will.
-    fn poisoned_entry(&self) -> Option<LogIndex> {
-        // A server that has been removed never learns of the skip.
-        let configuration = self.settled_configuration();
-        let is_member = |host: &usize| {
-            configuration.is_none_or(|members| members.is_member(self.servers[*host].id))
-        };
-
-        let failed =
-            (0..self.servers.len()).filter(is_member).filter_map(|host| self.failed_entry(host));
-        failed.filter(|index| self.ledger.lock().poisoned.contains(index)).max()
     }
 
     fn skip(&mut self, admin: Admin, index: LogIndex) {
@@ -199,17 +188,17 @@ impl<A: Application> World<'_, A> {
     fn remove_lost_disk(&mut self, admin: &Admin, host: usize) {
         let node = self.servers[host].id;
         let action = ConfigAction::Remove { node };
-        let force = self.needs_force.take();
+        let force = self.operator_notes.take_needs_force();
 
         // An earlier call, or the repair of the lost disk, may remove the node first. The replacement
         // can then take the id before this call reaches the leader.
         let server = &mut self.servers[host];
-        let may_be_overtaken = server.is_removal_requested || server.is_being_repaired;
-        server.is_removal_requested = true;
-        server.is_removal_pending = true;
+        let may_be_overtaken =
+            server.replacement.is_removal_requested() || server.is_being_repaired;
+        server.replacement.on_removal_requested();
 
         let call = if may_be_overtaken || force {
-            let leader = self.leader().and_then(|leader| self.node(leader));
+            let leader = self.cluster().leader_node();
             let expect = leader.map(|leader| ConfigExpect::Index(leader.configuration_index()));
             admin.change(ConfigChange { expect, action: action.clone(), force })
         } else {
@@ -227,17 +216,5 @@ impl<A: Application> World<'_, A> {
             let _repeated = admin.set_limits(Limits::default()).await;
             caller.sleep(4 * caller.sizes.round_ns).await
         });
-    }
-
-    /// Returns whether the server on `host` takes itself for one of only two voters, although the other
-    /// has a quorum alone by now. It does not wait for a repair, so the operator must replace its disk.
-    fn has_missed_its_demotion(&self, host: usize) -> bool {
-        let server = &self.servers[host];
-        let votes = |configuration: &Configuration| configuration.is_voter(server.id);
-        self.servers.len() == 2
-            && server.node().is_some_and(|node| votes(&node.configuration))
-            && self
-                .settled_configuration()
-                .is_some_and(|members| !members.is_joint() && !votes(members))
     }
 }

@@ -2,12 +2,9 @@
 
 use raft_core::{Configuration, Node};
 
-use crate::runtime::{
-    Application,
-    world::{World, host_of, servers::Server},
-};
+use super::super::{host_of, servers::Server, view::ClusterView};
 
-impl<A: Application> World<'_, A> {
+impl ClusterView<'_> {
     /// Returns the hosts of the members that store data, or none if no configuration is settled.
     pub(in crate::runtime::world) fn members(&self) -> Vec<usize> {
         let Some(configuration) = self.settled_configuration() else { return Vec::new() };
@@ -18,7 +15,7 @@ impl<A: Application> World<'_, A> {
     /// Returns whether the cluster has a leader and a settled configuration, all members that store
     /// data have applied the leader's whole log, and no server awaits a repair.
     pub(in crate::runtime::world) fn has_converged(&self) -> bool {
-        let Some(leader) = self.leader().and_then(|host| self.node(host)) else { return false };
+        let Some(leader) = self.leader_node() else { return false };
         let Some(configuration) = self.settled_configuration() else { return false };
 
         self.servers.iter().all(|server| is_fully_repaired(server, configuration))
@@ -38,7 +35,7 @@ impl<A: Application> World<'_, A> {
 /// Returns whether `server` has recovered from any corruption or loss of its disk, and has its
 /// expected place in `configuration`.
 fn is_fully_repaired(server: &Server, configuration: &Configuration) -> bool {
-    let lacks_disk = server.disk.is_deleted() || server.is_lost;
-    let is_joining = server.must_join && !configuration.is_voter(server.id);
+    let lacks_disk = server.disk.is_deleted() || server.replacement.is_lost();
+    let is_joining = server.replacement.must_join() && !configuration.is_voter(server.id);
     server.has_its_role(configuration) && !lacks_disk && !is_joining
 }

@@ -20,9 +20,9 @@ impl<A: Application> World<'_, A> {
     /// the rest. For example, a watch on such a member is expected to be stale.
     pub(super) fn overdue_goals(&self, phase: Phase) -> Vec<Overdue> {
         let mut goals = Vec::new();
-        if !self.isolated.is_empty() {
+        if !self.partitions.isolated().is_empty() {
             goals.push(Overdue::Majority(self.describe()));
-        } else if phase == Phase::FinalReads && self.has_converged() {
+        } else if phase == Phase::FinalReads && self.cluster().has_converged() {
             let is_watching = |host: &usize| {
                 self.caller(*host).is_some_and(|caller| caller.tasks.has(Duty::Watch))
             };
@@ -33,9 +33,9 @@ impl<A: Application> World<'_, A> {
             if let Some(goal) = watcher.and_then(|host| self.overdue_watches(host)) {
                 goals.push(goal);
             }
-        } else if phase == Phase::Quiesce && self.has_converged() {
-            if !self.have_groups_passed() {
-                goals.push(Overdue::Groups(self.describe_groups()));
+        } else if phase == Phase::Quiesce && self.cluster().has_converged() {
+            if !self.groups.have_passed() {
+                goals.push(Overdue::Groups(self.cluster().describe_groups()));
             }
             if let Some(session) = self.ledger.lock().open_session() {
                 goals.push(Overdue::Session(session));
@@ -60,9 +60,9 @@ impl<A: Application> World<'_, A> {
         let waiting: Vec<_> =
             self.hosts.iter().filter(is_waiting).map(|host| &host.name[..]).collect();
 
-        let summary = if self.leader().is_none() {
+        let summary = if self.cluster().leader().is_none() {
             "there is no leader"
-        } else if self.has_converged() {
+        } else if self.cluster().has_converged() {
             "the members agree"
         } else {
             "the members differ from the leader"
@@ -73,13 +73,13 @@ impl<A: Application> World<'_, A> {
             let _infallible = write!(text, "; waiting: {}", waiting.join(", "));
         }
         for (host, server) in self.servers.iter().enumerate() {
-            let _infallible = match self.node(host) {
+            let _infallible = match self.hosts[host].node() {
                 Some(node) => write!(text, "; {}", node.status()),
                 None => write!(text, "; {} is down", server.id),
             };
         }
         if !self.groups.is_empty() {
-            let _infallible = write!(text, ". {}", self.describe_groups());
+            let _infallible = write!(text, ". {}", self.cluster().describe_groups());
         }
         text
     }

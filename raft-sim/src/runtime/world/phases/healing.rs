@@ -24,14 +24,13 @@ impl<A: Application> World<'_, A> {
             ..self.sizes.link
         });
         self.net.regions.values_mut().for_each(|route| *route = route.healed(election_ns));
-        self.net.heal(now);
-        self.cuts.clear();
+        self.partitions.heal(&mut self.net, now);
     }
 
     /// Cancels the faults that wait for a trigger or for the next operation of some kind. Also ends
     /// the check that nothing times out in a calm run, which applies only before healing.
     fn cancel_pending_faults(&mut self) {
-        self.triggers.clear();
+        self.triggers.disarm();
         self.ledger.lock().is_calm = false;
         self.ledger.lock().poisons_next = false;
         self.client_ledger().lock().fails_next_read = false;
@@ -40,7 +39,7 @@ impl<A: Application> World<'_, A> {
     }
 
     fn heal_disks(&self) {
-        for server in &self.servers {
+        for server in self.servers.iter() {
             server.disk.fail(None);
             server.disk.cancel_crash();
             server.disk.set_free_bytes(None);

@@ -14,10 +14,12 @@
 mod convergence;
 mod diagnostics;
 mod healing;
+mod state;
 mod workload;
 
 use raft_core::LogIndex;
 
+pub(super) use self::state::Phases;
 use super::{Event, World, servers::Server, tasks::Duty};
 use crate::{
     oracle::{Observation, Phase},
@@ -56,7 +58,7 @@ impl<A: Application> World<'_, A> {
 
     /// Ends the current phase if it has reached its goal.
     pub(super) fn check_goal(&mut self) {
-        if !self.isolated.is_empty() {
+        if !self.partitions.isolated().is_empty() {
             self.check_majority();
             return;
         }
@@ -67,7 +69,7 @@ impl<A: Application> World<'_, A> {
         if is_busy {
             return;
         }
-        let Some(phase) = self.phase else { return };
+        let Some(phase) = self.phases.current() else { return };
 
         if self.has_reached_goal(phase) {
             self.end_phase(phase, Goal::Reached);
@@ -79,18 +81,19 @@ impl<A: Application> World<'_, A> {
         match phase {
             Phase::Chaos => {
                 let mut scripts = self.hosts.iter().flat_map(|host| &host.scripts);
-                !self.until_heal && scripts.all(|script| script.borrow().is_empty())
+                !self.schedule.plan.until_heal && scripts.all(|script| script.borrow().is_empty())
             }
             Phase::Settle => true,
             Phase::Drain => {
-                self.upkeep_left == 0 && self.servers.iter().all(|server| server.restart.is_none())
+                !self.phases.has_upkeep_left()
+                    && self.servers.iter().all(|server| server.restart.is_none())
             }
             Phase::FinalReads => {
                 !self.has_tasks(Duty::Watch) && self.unreported_command().is_none()
             }
             Phase::Quiesce => {
-                self.have_groups_passed()
-                    && self.has_converged()
+                self.groups.have_passed()
+                    && self.cluster().has_converged()
                     && self.ledger.lock().open_session().is_none()
             }
         }
@@ -98,7 +101,7 @@ impl<A: Application> World<'_, A> {
 
     /// Returns the index of a command that the leader has applied and its handle has not reported.
     fn unreported_command(&self) -> Option<LogIndex> {
-        let leader = self.servers[self.leader()?].id;
+        let leader = self.servers[self.cluster().leader()?].id;
         self.ledger.lock().unreported_by(leader)
     }
 
@@ -111,13 +114,14 @@ impl<A: Application> World<'_, A> {
         let limit_ns = round_ns.saturating_mul(PHASE_ROUNDS_MAX);
         let limit_ns = limit_ns.saturating_add(self.sizes.session_ttl_ns);
 
-        self.limit_at = self.now().saturating_add(limit_ns);
-        self.push_at(self.limit_at, Event::PhaseLimit(phase));
+        let at = self.now().saturating_add(limit_ns);
+        self.phases.set_limit(at);
+        self.push_at(at, Event::PhaseLimit(phase));
     }
 
     /// Ends `phase` at its deadline, unless it has already ended or has been given a later one.
     pub(super) fn on_phase_limit(&mut self, phase: Phase) {
-        if self.phase != Some(phase) || self.now() < self.limit_at {
+        if !self.phases.is_overdue(phase, self.now()) {
             return;
         }
 
@@ -136,7 +140,7 @@ impl<A: Application> World<'_, A> {
     fn end_phase(&mut self, phase: Phase, goal: Goal) {
         self.report_phase_end(phase, goal);
         if goal == Goal::Missed {
-            self.phase = None;
+            self.phases.end_run();
             return;
         }
 
@@ -144,7 +148,7 @@ impl<A: Application> World<'_, A> {
             Some(next) => self.start_phase(next),
             None => {
                 self.run_final_checks();
-                self.phase = None;
+                self.phases.end_run();
             }
         }
     }
@@ -153,7 +157,7 @@ impl<A: Application> World<'_, A> {
     /// was lost.
     fn report_phase_end(&mut self, phase: Phase, goal: Goal) {
         let reached = goal == Goal::Reached;
-        let recoverable = reached || self.is_recoverable();
+        let recoverable = reached || self.servers.is_recoverable();
         let missing = &if reached { String::new() } else { self.describe() };
 
         self.watch.note(|| format!("{phase:?} ends; goal reached: {reached}"));
@@ -164,7 +168,7 @@ impl<A: Application> World<'_, A> {
     }
 
     fn start_phase(&mut self, phase: Phase) {
-        self.phase = Some(phase);
+        self.phases.enter(phase);
         match phase {
             Phase::Chaos | Phase::Settle => self.heal(),
             Phase::Drain => self.schedule_upkeep(),
@@ -178,9 +182,9 @@ impl<A: Application> World<'_, A> {
 
     /// Checks the files and caches of each member once the last phase has reached its goal.
     fn run_final_checks(&mut self) {
-        for host in self.members() {
+        for host in self.cluster().members() {
             self.check_files(host);
-            self.check_caches(host);
+            self.record(self.cluster().check_caches(host, self.sizes.storage.cache_bytes));
         }
     }
 }

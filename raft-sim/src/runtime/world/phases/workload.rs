@@ -17,7 +17,7 @@ impl<A: Application> World<'_, A> {
     /// or the operator and is not isolated.
     pub(in crate::runtime::world) fn demand_progress(&mut self, host: usize) {
         let is_client = host == self.operator() || !self.hosts[host].scripts.is_empty();
-        if !is_client || self.isolated.contains(&host) {
+        if !is_client || self.partitions.isolated().contains(&host) {
             return;
         }
 
@@ -25,7 +25,7 @@ impl<A: Application> World<'_, A> {
             self.spawn(host, Duty::Progress, |caller| async move { caller.list_groups().await });
         }
         // A majority of the hosts need not include a majority of a named group.
-        if self.groups.is_empty() || self.isolated.is_empty() {
+        if self.groups.is_empty() || self.partitions.isolated().is_empty() {
             self.spawn_client(host, Duty::Progress, |client| async move {
                 client.write_and_read().await
             });
@@ -36,8 +36,8 @@ impl<A: Application> World<'_, A> {
     pub(super) fn schedule_upkeep(&mut self) {
         for (index, timed) in self.schedule.faults.iter().enumerate() {
             if matches!(timed.fault, Fault::Upkeep { .. }) {
-                self.push_after(self.upkeep_left as u64 * self.sizes.round_ns, Event::Fault(index));
-                self.upkeep_left += 1;
+                let earlier = self.phases.add_upkeep();
+                self.push_after(earlier * self.sizes.round_ns, Event::Fault(index));
             }
         }
     }
@@ -79,14 +79,14 @@ impl<A: Application> World<'_, A> {
             self.drive(host);
         }
 
-        for host in self.members() {
+        for host in self.cluster().members() {
             self.spawn(host, Duty::Calls, |caller| async move { caller.await_ready().await });
         }
     }
 
     /// Returns whether `host` runs a client in a process of its own. Such hosts are numbered after
     /// the servers and the operator.
-    const fn is_client_only(&self, host: usize) -> bool {
+    fn is_client_only(&self, host: usize) -> bool {
         host > self.operator()
     }
 }
