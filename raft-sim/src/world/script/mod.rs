@@ -184,7 +184,7 @@ impl World<'_> {
         if can_continue {
             player.hand_over();
         } else {
-            self.stage = Stage::Over;
+            self.phases.enter(Stage::Over);
         }
     }
 
@@ -216,7 +216,7 @@ impl<'w, 's> Player<'w, 's> {
 
         Self {
             fates: core::mem::replace(&mut world.fates, calm),
-            scheduled_clients: world.probe_client(),
+            scheduled_clients: world.clients.probe(),
             servers: vec![Server::default(); world.hosts.len()],
             world,
             scenario,
