@@ -125,6 +125,13 @@ impl Storage {
         Ok(blank.into_journal(cache_bytes))
     }
 
+    /// Returns whether the named group `id` is known to have no configuration. An error counts as data, and
+    /// is reported when the replica is loaded.
+    pub(crate) fn has_blank_journal(&mut self, id: GroupId) -> bool {
+        let Ok(journal) = self.recover(id, 0) else { return false };
+        journal.log().inspect().is_ok_and(|disk| disk.configuration.is_blank())
+    }
+
     pub(crate) fn group_directory(&self) -> GroupDirectory {
         GroupDirectory { fs: Arc::clone(&self.home.0), options: self.options }
     }

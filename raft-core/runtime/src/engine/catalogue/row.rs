@@ -287,6 +287,18 @@ impl Row {
         })
     }
 
+    /// Returns whether the request of a `candidate` of this `cluster` shows who the voters are, because the
+    /// row does not. A group that is older than its row may have been bootstrapped by only a minority.
+    pub(in crate::engine) fn may_elect_without_initial(
+        &self,
+        candidate: NodeId,
+        cluster: ClusterId,
+    ) -> bool {
+        self.phase == Phase::WITHOUT_INITIAL_MEMBERS
+            && self.holders.get(&candidate).is_some_and(Holder::is_intact)
+            && self.may_have_cluster(cluster)
+    }
+
     /// Returns the plans of other hosts that have `host` among their initial members.
     pub(in crate::engine) fn plans_with(&self, host: NodeId) -> impl Iterator<Item = &Plan> {
         let plans = if let Phase::Creating(plans) = &self.phase { Some(plans) } else { None };

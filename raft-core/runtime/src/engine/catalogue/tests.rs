@@ -388,3 +388,40 @@ fn a_lost_former_member_keeps_its_group_only_while_the_members_are_in_doubt() {
         assert_eq!(log.row().is_live(), is_live);
     }
 }
+
+#[test]
+fn the_catalogue_knows_no_replica_of_a_host_that_was_repaired_before_it_registered() {
+    let replicas = |log: &Log, host| Vec::from_iter(log.catalogue.replicas_on(NodeId(host)));
+    let mut log = Log::upgraded();
+    log.change(1, adopt(10, 5));
+    log.change(2, adopt(0, 0));
+
+    log.hosts.pop(); // The repair removes the host for a moment.
+    log.report(9, &[1, 2]);
+    assert!(log.catalogue.is_complete());
+
+    log.hosts.push(NodeId(3));
+    let generation = log.row().generation;
+    log.change(1, Change::Invite { generation, from: NodeId(1), to: NodeId(3) });
+    assert!(log.row().holders[&NodeId(3)].is_invited());
+    assert_eq!(replicas(&log, 3), []);
+    assert_eq!(replicas(&log, 1), [Incarnation(10)]);
+    assert_eq!(replicas(&log, 2), [Incarnation(0)]);
+}
+
+#[test]
+fn only_a_holder_of_a_group_without_initial_members_brings_an_empty_voter_in() {
+    let may_elect =
+        |log: &Log, host, id| log.row().may_elect_without_initial(NodeId(host), ClusterId(id));
+    let mut log = Log::upgraded();
+    log.change(1, adopt(10, 5));
+
+    assert!(may_elect(&log, 1, 5));
+    assert!(!may_elect(&log, 2, 5), "the row does not list this candidate");
+    assert!(!may_elect(&log, 1, 6), "this candidate has another history");
+    assert!(!may_elect(&Log::with_three_voters(), 1, 5), "the row lists the initial members");
+
+    let generation = log.row().generation;
+    log.change(2, Change::Enter { generation, incarnation: Incarnation(20), claim: None });
+    assert!(log.row().holder(NodeId(2), Incarnation(20)).is_some_and(Holder::is_intact));
+}

@@ -157,6 +157,17 @@ fn a_name_can_be_opened_directly_after_its_deletion() {
 }
 
 #[test]
+fn a_host_that_was_repaired_before_its_first_group_creates_groups_in_a_new_cluster() {
+    let mut hosts = Hosts::start(3, |config| config);
+    hosts.await_ready();
+
+    hosts.damage(3);
+    until(|| hosts.was_rebuilt(3));
+    hosts.await_ready();
+    assert_eq!(add(&hosts.ledger(3, GroupConfig::new("a").members([3])), 1), 1);
+}
+
+#[test]
 fn a_new_cluster_lists_its_groups() {
     assert_eq!(all_groups(&Hosts::start(3, |config| config)), []);
 }

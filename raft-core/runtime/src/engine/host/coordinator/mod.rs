@@ -139,6 +139,9 @@ impl Host {
             is_stand_in: self.repair.is_stand_in(),
             is_repairing: self.record.repair.is_some(),
             awaits_addition: self.record.is_joining && !self.record.was_added,
+            // A recovery drops the terms of the bootstrap, but keeps the catalogue.
+            began_with_catalogue: self.record.founding.is_some()
+                || !self.record.replaced.is_empty(),
         };
         Some(groups.dispatch(host, self.resources.lend(now, network)))
     }

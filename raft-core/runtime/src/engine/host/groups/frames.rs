@@ -46,6 +46,7 @@ pub(in crate::engine::host) struct HostState<'a> {
     pub(in crate::engine::host) is_stand_in: bool,
     pub(in crate::engine::host) is_repairing: bool,
     pub(in crate::engine::host) awaits_addition: bool,
+    pub(in crate::engine::host) began_with_catalogue: bool,
 }
 
 /// A consequence of a signal that only the host can carry out.
@@ -76,6 +77,7 @@ impl Groups {
             is_stand_in: host.is_stand_in,
             is_repairing: host.is_repairing,
             awaits_addition: host.awaits_addition,
+            began_with_catalogue: host.began_with_catalogue,
             network,
             peers,
             messages,

@@ -165,6 +165,8 @@ struct Io<'a> {
     is_stand_in: bool,
     is_repairing: bool,
     awaits_addition: bool,
+    /// Whether the cluster is known to have had a catalogue since its bootstrap or recovery.
+    began_with_catalogue: bool,
     network: &'a mut Network,
     peers: &'a Peers,
     messages: &'a mut Messages,

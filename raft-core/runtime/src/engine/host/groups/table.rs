@@ -5,7 +5,7 @@ use std::{
     mem,
 };
 
-use raft_core::{GroupId, Instant, Role};
+use raft_core::{GroupId, Incarnation, Instant, Role};
 
 use super::{
     Io,
@@ -109,7 +109,17 @@ impl Table {
 
         let mut stored = BTreeMap::new();
         for (id, group) in groups {
-            stored.insert(id, Stored::decode(group.record, group.files)?);
+            let has_files = !group.files.is_empty();
+            let mut replica = Stored::decode(group.record, group.files)?;
+            // A record of 0.1.2 does not show this. If the host registered an empty replica, its group
+            // would count as created.
+            if let Some(record) = &mut replica.record
+                && record.incarnation == Incarnation(0)
+                && !has_files
+            {
+                record.is_blank = storage.has_blank_journal(id);
+            }
+            stored.insert(id, replica);
         }
         Ok(Self { stored, ..Self::default() })
     }

@@ -9,10 +9,11 @@ use crate::{
     Error, Result,
     engine::{
         Start,
-        catalogue::{Change, Phase, Plan, Row},
+        catalogue::{Catalogue, Change, Phase, Plan, Row},
         host::{
             groups::{Io, member::Member, types::Verdicts},
             lifecycle::leader_proposals::founding,
+            repair::damaged_server::creation_ms,
         },
     },
     schema,
@@ -47,17 +48,17 @@ impl Member {
         }
     }
 
-    pub(super) fn offer_creation(&mut self, row: Option<&Row>, io: &mut Io<'_>) {
+    pub(super) fn offer_creation(&mut self, row: Option<&Row>, io: &mut Io<'_>) -> Result<()> {
         let me = io.hosts.id();
         let incarnation = self.replica.incarnation();
         let plan = self.plan(io);
-        let Entrance::Outside(application) = &self.entrance else { return };
+        let Entrance::Outside(application) = &self.entrance else { return Ok(()) };
         let obstacle = match self.config.start {
             Start::Bootstrap => obstacle_to_creation(row, &plan, &application.verdicts, io),
             Start::Join => "the group does not exist, and this replica only joins it".into(),
             Start::Wait => {
                 self.pause_application();
-                return;
+                return Ok(());
             }
         };
 
@@ -69,11 +70,15 @@ impl Member {
         });
         let is_new_round = self.begin_round(&obstacle, io);
         let is_deleted = row.is_some_and(|row| row.phase == Phase::Deleted && !row.has_ended());
-        let is_possible =
-            !is_deleted && io.shared.registrar.read(|catalogue| catalogue.is_complete());
+        let is_complete = io.shared.registrar.read(Catalogue::is_complete);
+        let is_possible = is_complete && !is_deleted;
 
         if self.config.start != Start::Bootstrap || !plan.members.contains(&me) {
-            return;
+            return Ok(());
+        }
+        if plan.backup_id.is_none() && io.may_have_lost_unknown_groups() {
+            // Until the catalogue is complete, another host may still register the group.
+            return if is_complete { Err(may_be_lost(&self.config.name)) } else { Ok(()) };
         }
 
         if is_new_round && let Some(row) = row {
@@ -85,6 +90,7 @@ impl Member {
             let name = self.config.name.clone();
             io.shared.registrar.submit(self.id, Change::Create { name, incarnation, plan });
         }
+        Ok(())
     }
 
     /// Bootstraps the group with these initial members, and with the data of `seed` if there is one.
@@ -127,6 +133,35 @@ impl Member {
         }
         Ok(())
     }
+}
+
+impl Io<'_> {
+    /// Returns whether the files that a repair has set aside may have a group that the catalogue lacks.
+    ///
+    /// Withholding the registration of such a host would not protect its groups, because the repair
+    /// removes the host for a moment, and the catalogue is then complete without it.
+    fn may_have_lost_unknown_groups(&self) -> bool {
+        let has_registered_earlier = |catalogue: &Catalogue| {
+            predates(catalogue.replicas_on(self.hosts.id()), self.incarnation)
+        };
+        self.shared.is_repaired
+            && !self.began_with_catalogue
+            && !self.shared.registrar.read(has_registered_earlier)
+    }
+}
+
+/// Returns whether any of a host's `replicas` is older than its `disk`.
+fn predates(mut replicas: impl Iterator<Item = Incarnation>, disk: Incarnation) -> bool {
+    replicas.any(|replica| creation_ms(replica) < creation_ms(disk))
+}
+
+fn may_be_lost(name: &str) -> Error {
+    Error::Declined(format!(
+        "no host has the group `{name}`, but this host has been repaired and may not have registered \
+         its replicas before, so the group's data may be only in the `damaged.` files. Restore the group \
+         from a backup; to create it empty, delete those files from the data directory and restart the \
+         host"
+    ))
 }
 
 /// Describes why the group of `row` is not created with `plan` yet.
@@ -184,4 +219,25 @@ fn obstacle_to_creation(
         Some(_) => None,
     };
     plan.members.iter().find_map(difference).unwrap_or_else(|| "the hosts have no quorum".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::SeedableRng;
+    use rand_chacha::ChaCha8Rng;
+
+    use super::*;
+    use crate::engine::host::repair::damaged_server::new_incarnation;
+
+    #[test]
+    fn a_replica_that_was_rebuilt_after_a_repair_shows_no_earlier_registration() {
+        let mut random = ChaCha8Rng::seed_from_u64(0);
+        let [lost, disk, immediate, later] =
+            [1_000, 2_000, 2_000, 3_000].map(|unix_ms| new_incarnation(&mut random, unix_ms));
+
+        assert!(!predates([].into_iter(), disk));
+        assert!(!predates([immediate, later].into_iter(), disk));
+        assert!(predates([later, lost].into_iter(), disk));
+        assert!(predates([Incarnation(0)].into_iter(), disk), "0.1.2 has stored this replica");
+    }
 }

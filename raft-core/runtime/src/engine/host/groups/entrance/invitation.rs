@@ -24,7 +24,14 @@ impl Member {
             &row.phase,
             Phase::Live { initial, .. } if initial.contains(&(me, incarnation))
         );
-        application.may_vote = is_initial;
+        let request = application.early_request.as_ref();
+        let is_asked = request.is_some_and(|request| {
+            request.to_incarnation == incarnation
+                && row.may_elect_without_initial(request.from, request.cluster)
+        });
+        let is_listed = row.holder(me, incarnation).is_some();
+        application.may_vote = is_initial || is_asked && is_listed;
+
         let invitation = application.invitation_to(row);
         application.invitation = invitation;
 
@@ -40,6 +47,9 @@ impl Member {
                 return;
             }
             let change = Change::Enter { generation: row.generation, incarnation, claim };
+            io.shared.registrar.submit(self.id, change);
+        } else if is_asked && !is_listed {
+            let change = Change::Enter { generation: row.generation, incarnation, claim: None };
             io.shared.registrar.submit(self.id, change);
         } else if self.config.start == Start::Wait && !row.needs(me) {
             self.pause_application();

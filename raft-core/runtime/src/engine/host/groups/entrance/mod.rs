@@ -4,6 +4,7 @@
 //! |---|---|
 //! | is missing or `Creating` | offers itself to the catalogue, if it is to be an initial member |
 //! | names it as an initial member | bootstraps the group |
+//! | has no initial members, and a candidate asks this replica | enters the row, and votes |
 //! | is `Live` otherwise | gets an invitation from the leader, enters the row, and claims a role |
 //!
 //! The replica accepts no message before the row lists it. Its incarnation is durable before it is
@@ -206,8 +207,7 @@ impl Member {
                     return Err(Error::Declined(reason.into()));
                 }
 
-                self.offer_creation(row.as_ref(), io);
-                Ok(())
+                self.offer_creation(row.as_ref(), io)
             }
         }
     }
