@@ -83,10 +83,6 @@ pub struct Engine {
     join: Option<Join>,
     /// `None` unless this is a host of named groups.
     catalogue_start: Option<CatalogueStart>,
-    /// The latest leader that was reported to the client.
-    reported_leader: Option<NodeId>,
-    /// The leader that the host knew at the end of the previous turn.
-    leader_hint: Option<NodeId>,
     requests: Arc<Mailbox<EngineRequest>>,
     /// The requests of a `Runtime`, if the engine has one.
     runtime: Option<Arc<Mailbox<RuntimeRequest>>>,
@@ -177,8 +173,6 @@ impl Engine {
             client: Client::new(settings, node, Arc::clone(&calls), loopback, random),
             join: None,
             catalogue_start: None,
-            reported_leader: None,
-            leader_hint: None,
             requests,
             runtime: None,
             doorbell,
@@ -451,21 +445,16 @@ impl Engine {
             self.needs_turn = true;
         }
 
-        let hint = host.node().leader_hint();
-        if hint != self.leader_hint
-            && let Some(leader) = hint
-        {
-            self.client.on_local_leader(now, self.reported_leader, leader);
-            self.reported_leader = Some(leader);
+        if let Some((earlier, leader)) = host.take_new_leader() {
+            self.client.on_local_leader(now, earlier, leader);
             self.needs_turn = true;
         }
-        self.leader_hint = hint;
         self.needs_turn |= self.client.has_local_answers();
 
+        let has_leader = host.node().leader_hint().is_some();
         if let Some(peers) = host.unconfirmed_peers() {
             self.client.search(peers);
-        } else if hint.is_none() && (host.is_joining() || host.is_repairing() || host.is_cut_off())
-        {
+        } else if !has_leader && (host.is_joining() || host.is_repairing() || host.is_cut_off()) {
             self.client.search(host.claimed_addresses());
         }
         if let Some(join) = &mut self.join

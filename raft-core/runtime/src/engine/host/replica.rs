@@ -1,11 +1,13 @@
 //! Everything that a host does for a running replica, whether of the main group or of a named one.
 
-use std::sync::Arc;
+use std::{any::Any, mem, sync::Arc};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use raft_core::{
     Bootstrap, BootstrapError, GroupId, Incarnation, Input, Instant, LogIndex, LogPosition, Node,
-    NodeId, Role, TransferRequest, client::protocol::Book, driver::SnapshotFile,
+    NodeId, Role, TransferRequest,
+    client::protocol::Book,
+    driver::{Batch, SnapshotFile},
 };
 
 use super::{
@@ -19,9 +21,11 @@ use super::{
 use crate::{
     Result,
     engine::{
-        Defence, Level,
-        group::{Group, GroupOutput},
+        Defence, Level, Observer,
+        group::{Caller, Group, GroupOutput},
         network::{
+            Failure,
+            comparison::ComparisonMessage,
             frame::{Acknowledged, Control},
             routed::Route,
         },
@@ -42,6 +46,11 @@ pub(super) struct HostedReplica {
     slowness: Slowness,
     /// The target of the latest handover.
     last_successor: Option<NodeId>,
+    observer: Option<Box<dyn Observer>>,
+    /// The leader that the node knew at the latest call of [`HostedReplica::take_new_leader`].
+    leader_hint: Option<NodeId>,
+    /// The latest leader that was reported to the replica's handle.
+    reported_leader: Option<NodeId>,
 }
 
 /// An output that concerns the owner of the replica.
@@ -50,6 +59,7 @@ pub(super) enum Notice {
     JobStarted,
     Log(Level, String),
     Addresses(Arc<Book>),
+    /// The digests of the state, for the owner to save.
     State(Bytes),
     Changed,
     Bootstrapped,
@@ -62,7 +72,11 @@ pub(super) struct EntryRequest {
 }
 
 impl HostedReplica {
-    pub(super) fn new(group: Box<dyn Group>, opened_at: Instant) -> Self {
+    pub(super) fn new(
+        group: Box<dyn Group>,
+        opened_at: Instant,
+        observer: Option<Box<dyn Observer>>,
+    ) -> Self {
         Self {
             id: group.node().origin().group,
             group,
@@ -71,6 +85,9 @@ impl HostedReplica {
             read_ahead: ReadAhead::default(),
             slowness: Slowness::default(),
             last_successor: None,
+            observer,
+            leader_hint: None,
+            reported_leader: None,
         }
     }
 
@@ -96,6 +113,11 @@ impl HostedReplica {
         self.opened_at.plus(local.0)
     }
 
+    /// Returns when the node or its state machine needs a tick.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        Some(self.engine_time(self.group.deadline()?))
+    }
+
     /// Returns when a comparison needs a turn, even if the group is idle.
     pub(super) fn comparison_deadline(&self) -> Option<Instant> {
         Some(self.engine_time(self.group.comparer().deadline()?))
@@ -104,6 +126,37 @@ impl HostedReplica {
     /// Passes an input to the node, and returns whether the node has accepted it.
     pub(super) fn step(&mut self, now: Instant, input: Input) -> bool {
         self.group.step(self.clock(now), input).is_ok()
+    }
+
+    pub(super) fn on_request(
+        &mut self,
+        now: Instant,
+        from: Caller,
+        frame: BytesMut,
+    ) -> Result<(), Failure> {
+        self.group.on_request(self.clock(now), from, frame)
+    }
+
+    /// Handles an encoded frame of a snapshot transfer.
+    pub(super) fn on_chunk(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        frame: BytesMut,
+    ) -> Result<(), Failure> {
+        self.group.on_peer_frame(self.clock(now), from, frame)
+    }
+
+    pub(super) fn on_comparison(&mut self, now: Instant, from: NodeId, message: ComparisonMessage) {
+        self.group.on_comparison(self.clock(now), from, message);
+    }
+
+    pub(super) fn on_saved(&mut self, now: Instant, batch: Box<Batch>) {
+        self.group.on_saved(self.clock(now), batch);
+    }
+
+    pub(super) fn on_finished(&mut self, now: Instant, result: Box<dyn Any + Send>) {
+        self.group.on_finished(self.clock(now), result);
     }
 
     pub(super) fn on_connection_lost(&mut self, now: Instant, peer: NodeId) {
@@ -200,6 +253,7 @@ impl HostedReplica {
 
             GroupOutput::Log(level, line) => return Some(Notice::Log(level, line)),
             GroupOutput::Addresses(book) => return Some(Notice::Addresses(book)),
+            GroupOutput::State(_) if services.disk.is_low() => {}
             GroupOutput::State(state) => return Some(Notice::State(state)),
             GroupOutput::Changed => {
                 self.read_ahead.clear(); // A reader may be gone.
@@ -224,6 +278,13 @@ impl HostedReplica {
     /// On the leader, records what the followers have acknowledged.
     pub(super) fn record_progress(&mut self) {
         self.reminders.record(self.group.node());
+    }
+
+    /// Calls [`HostedReplica::record_progress`] at the end of a turn that has committed entries.
+    pub(super) fn record_new_commits(&mut self) {
+        if self.has_new_commits() {
+            self.record_progress();
+        }
     }
 
     /// Returns what `peer`, which may have restarted, has acknowledged to this replica.
@@ -355,6 +416,46 @@ impl HostedReplica {
             Command::ImplicitOwner => CommandReply::Begun,
             Command::Init => CommandReply::Declined("a named group needs no `init`".into()),
         }
+    }
+
+    /// Returns the previous leader and the present one, if the node has learned of a leader since the
+    /// last call.
+    pub(super) fn take_new_leader(&mut self) -> Option<(Option<NodeId>, NodeId)> {
+        let hint = self.node().leader_hint();
+        if mem::replace(&mut self.leader_hint, hint) == hint {
+            return None;
+        }
+
+        let leader = hint?;
+        Some((self.reported_leader.replace(leader), leader))
+    }
+
+    pub(super) const fn is_observed(&self) -> bool {
+        self.observer.is_some()
+    }
+
+    /// Passes the node's steps since the last call to the observer, if there is one.
+    pub(super) fn report_steps(&mut self, now: Instant) {
+        let local = self.clock(now);
+        if let Some(observer) = &mut self.observer {
+            self.group.report_to(local, observer.as_mut());
+        }
+    }
+
+    /// Notifies the observer, if there is one, that the node's data is corrupt.
+    pub(super) fn report_damage(&mut self) {
+        if let Some(observer) = &mut self.observer {
+            observer.on_damage();
+        }
+    }
+
+    /// Starts to transfer leadership before the replica stops.
+    pub(super) fn retire(&mut self, now: Instant) {
+        self.group.retire(self.clock(now));
+    }
+
+    pub(super) fn has_retired(&self, now: Instant) -> bool {
+        self.group.has_retired(self.clock(now))
     }
 
     /// Stores the commit index of a replica that stops, so that no later run truncates those entries.

@@ -147,7 +147,7 @@ impl Host {
 
         let peers = &self.resources.peers;
         let requested = self.removals.requested_by(&frame, now, network, self.node(), peers);
-        self.main.group.on_request(now, from, frame)?;
+        self.main.on_request(now, from, frame)?;
 
         if let Some(requested) = requested {
             self.removals.on_request_handled(requested, self.main.node());
@@ -286,7 +286,7 @@ impl Host {
         };
 
         match replica.filter(|replica| replica.node().origin().cluster == frame.cluster) {
-            Some(replica) => replica.group.on_comparison(replica.clock(now), from, frame.message),
+            Some(replica) => replica.on_comparison(now, from, frame.message),
             None => comparison::decline(from, &frame, &mut self.resources.lend(now, network)),
         }
     }
@@ -318,7 +318,7 @@ impl Host {
                     groups.on_chunk(from, frame)?;
                 }
             }
-            _ => self.main.group.on_peer_frame(now, from, frame)?,
+            _ => self.main.on_chunk(now, from, frame)?,
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ mod refresh;
 mod replacement;
 mod start;
 
-use raft_core::{GroupId, Incarnation, Instant, Node, Term, driver::SnapshotFile};
+use raft_core::{GroupId, Incarnation, Instant, Node, NodeId, Term, driver::SnapshotFile};
 
 use super::{
     connections::{
@@ -43,7 +43,7 @@ use super::{
 use crate::{
     Error, Result,
     engine::{
-        Action, Completion, Defence, Level, Metric, Observer,
+        Action, Completion, Defence, Level, Metric,
         catalogue::Batch,
         group::Conflict,
         network::{
@@ -97,7 +97,6 @@ pub(in crate::engine) struct Host {
 
     isolation: Isolation,
     leadership: LeadershipEvents,
-    observer: Option<Box<dyn Observer>>,
     meters: Meters,
 
     needs_refresh: bool,
@@ -178,6 +177,12 @@ impl Host {
         self.greeter.take_new()
     }
 
+    /// Returns the previous leader and the present one, if the node has learned of a leader since the
+    /// last call.
+    pub(in crate::engine) fn take_new_leader(&mut self) -> Option<(Option<NodeId>, NodeId)> {
+        self.main.take_new_leader()
+    }
+
     pub(in crate::engine) fn take_local_responses(&mut self) -> Vec<Vec<u8>> {
         self.resources.outbox.take_local_responses()
     }
@@ -211,7 +216,7 @@ impl Host {
         }
 
         earliest([
-            self.main.group.deadline(),
+            self.main.deadline(),
             self.main.comparison_deadline(),
             self.resources.disk.deadline(),
             self.resources.peers.deadline(),
@@ -241,7 +246,7 @@ impl Host {
         }
 
         let has_retired =
-            self.phase == Phase::Retiring && (self.is_held() || self.main.group.has_retired(now));
+            self.phase == Phase::Retiring && (self.is_held() || self.main.has_retired(now));
         if self.failure.is_some() || has_retired || self.repair.has_next_step() {
             self.end(now, network);
         }
@@ -249,10 +254,8 @@ impl Host {
         if !self.is_held() {
             self.leadership.update(self.main.node());
         }
-        if let Some(observer) = &mut self.observer
-            && !self.repair.is_stand_in()
-        {
-            self.main.group.report_to(now, observer.as_mut());
+        if !self.repair.is_stand_in() {
+            self.main.report_steps(now);
         }
 
         if self.has_ended() {
@@ -273,9 +276,7 @@ impl Host {
         self.needs_refresh |= self.isolation.update(now, self.main.node());
         self.needs_refresh |= self.is_joining() && self.main.has_new_commits();
         self.run_main(now, network)?;
-        if self.main.has_new_commits() {
-            self.main.record_progress();
-        }
+        self.main.record_new_commits();
 
         let peers = &mut self.resources.peers;
         self.meters.update(now, self.main.node());
@@ -319,7 +320,6 @@ impl Host {
                 self.proposals.on_addresses_applied();
                 self.needs_refresh = true;
             }
-            Notice::State(_) if disk.is_low() => {}
             Notice::State(state) => {
                 self.record.final_state = state;
                 self.needs_refresh = true;
@@ -404,7 +404,7 @@ impl Host {
         match completion.group {
             Some(group) if is_named(group) => self.on_named_finished(now, network, completion),
             Some(_) if self.has_ended() => {}
-            Some(_) => self.main.group.on_finished(now, completion.result),
+            Some(_) => self.main.on_finished(now, completion.result),
             None => {
                 if let Ok(result) = completion.result.downcast::<DiskResult>() {
                     self.on_disk_result(now, network, *result);
@@ -468,7 +468,7 @@ impl Host {
 
     fn on_saved(&mut self, now: Instant, network: &mut Network, mut saved: Saved) {
         for (_, batch) in saved.batches.extract_if(.., |(group, _)| !is_named(*group)) {
-            self.main.group.on_saved(now, batch);
+            self.main.on_saved(now, batch);
         }
         if let Some(mut groups) = self.dispatch(now, network) {
             groups.on_saved(saved);
@@ -506,7 +506,7 @@ impl Host {
             self.is_held() || self.groups_mut().is_none_or(|groups| groups.retire(now));
         if have_groups_retired {
             self.phase = Phase::Retiring;
-            self.main.group.retire(now);
+            self.main.retire(now);
         }
     }
 

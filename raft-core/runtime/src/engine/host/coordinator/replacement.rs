@@ -80,9 +80,7 @@ impl Host {
         self.repair.on_stand_in_started(damage, &mut self.record, &mut self.resources.outbox);
         self.bootstrap = None;
         self.entry_repair.clear();
-        if let Some(observer) = &mut self.observer {
-            observer.on_damage();
-        }
+        self.main.report_damage();
     }
 
     /// Handles the notice of the `roles` that the member `from` knows for this node.
@@ -116,8 +114,7 @@ impl Host {
             return;
         }
 
-        let is_observed = self.observer.is_some();
-        match self.repair.take_step(now, &mut self.main, &self.record, disk, is_observed) {
+        match self.repair.take_step(now, &mut self.main, &self.record, disk) {
             Ok(Some(work)) => outbox.run(work),
             Ok(None) => {}
             Err(error) => {
@@ -159,9 +156,7 @@ impl Host {
         // The damaged disk may have been removed while it joined.
         self.resumes_join |= self.record.is_joining && self.record.added_disk.is_some();
 
-        if let Some(observer) = &mut self.observer {
-            self.main.group.report_to(Instant(0), observer.as_mut());
-        }
+        self.main.report_steps(Instant(0));
         self.repair.on_set_aside(&self.record, self.named.is_some(), &mut self.resources.outbox);
     }
 }

@@ -141,11 +141,6 @@ impl Host {
         group.restore_conflict(startup.record.conflict);
         group.set_initial_state(initial);
         group.expect_state(&startup.record.final_state);
-        if let Some(observer) = &mut own.observer
-            && damage.is_none()
-        {
-            group.report_to(Instant(0), observer.as_mut());
-        }
 
         let greeter = Greeter::new(settings.cluster.clone(), random.random());
         let mut host =
@@ -182,7 +177,7 @@ impl Host {
         let stored_addresses = saved_record.addresses.clone();
         let resumes_join = saved_record.is_joining && record.is_joining && !own.joins_automatically;
         let mut host = Self {
-            main: HostedReplica::new(group, Instant(0)),
+            main: HostedReplica::new(group, Instant(0), own.observer),
             named: None,
             resources: Resources {
                 peers: Default::default(),
@@ -209,7 +204,6 @@ impl Host {
             damaged: Default::default(),
             isolation: Default::default(),
             leadership: Default::default(),
-            observer: own.observer,
             meters: Meters::new(own.metrics_prefix),
             web_filter: own.web_filter,
             needs_refresh: true,
@@ -221,7 +215,7 @@ impl Host {
         match damage {
             Some(damage) if host.can_repair() => host.begin_waiting(&damage),
             Some(damage) => return Err(Error::Store(damage)),
-            None => {}
+            None => host.main.report_steps(Instant(0)),
         }
 
         let has_joined = !host.main.is_blank() && !host.record.is_joining;

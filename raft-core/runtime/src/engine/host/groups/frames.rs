@@ -153,7 +153,7 @@ impl Dispatch<'_> {
             Err(result) => {
                 let member = completion.group.and_then(|id| self.table.on_finished(id));
                 if let Some(Member { replica, .. }) = member {
-                    replica.group.on_finished(replica.clock(self.io.now), result);
+                    replica.on_finished(self.io.now, result);
                 }
             }
         }
@@ -221,7 +221,7 @@ impl Dispatch<'_> {
         let Some(member) = member else { return Ok(()) };
 
         member.on_activity(&mut self.io);
-        member.replica.group.on_peer_frame(member.replica.clock(self.io.now), from, frame)
+        member.replica.on_chunk(self.io.now, from, frame)
     }
 
     pub(in crate::engine::host) fn on_signal(
@@ -331,12 +331,11 @@ impl Member {
         frame: BytesMut,
         io: &mut Io<'_>,
     ) -> Result<Option<Vec<u8>>, Failure> {
-        let now = self.replica.clock(io.now);
         let Some((number, command)) = as_command(&frame) else {
             if !matches!(frame::as_operation(&frame), Some((_, Operate::Status))) {
                 self.on_activity(io);
             }
-            self.replica.group.on_request(now, from, frame)?;
+            self.replica.on_request(io.now, from, frame)?;
             return Ok(None);
         };
 

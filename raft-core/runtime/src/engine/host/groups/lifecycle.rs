@@ -221,9 +221,7 @@ impl Entry {
             return Some(Err(error));
         }
 
-        if let Some(state) = member.unsaved_state.take()
-            && !io.disk.is_low()
-        {
+        if let Some(state) = member.unsaved_state.take() {
             self.change_record(member.id, stored, io, |record| record.final_state = state);
         }
 
@@ -430,7 +428,7 @@ impl Table {
     pub(super) fn on_saved(&mut self, saved: Saved, io: &Io<'_>) {
         for (id, batch) in saved.batches {
             if let Some(member) = self.on_finished(id) {
-                member.replica.group.on_saved(member.replica.clock(io.now), batch);
+                member.replica.on_saved(io.now, batch);
             }
         }
         for id in saved.owners {

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     GroupConfig, Result,
     engine::{
-        Defence, Level, Observer,
+        Defence, Level,
         client::ReplicaNews,
         group::Group,
         host::{
@@ -37,10 +37,6 @@ pub(super) struct Member {
     pub(super) restaging: Restaging,
     pub(super) idling: Idling,
     pub(super) pace: Pace,
-    /// The latest leader that was reported to the handle.
-    reported_leader: Option<NodeId>,
-    /// The leader that the node knew at the end of the previous turn.
-    leader_hint: Option<NodeId>,
     is_retiring: bool,
     /// Whether the replica had data when it was opened.
     was_stored: bool,
@@ -53,7 +49,7 @@ pub(super) struct Member {
     pub(super) configured_since: u64,
     /// The latest term whose leader has been notified of `configured_since`.
     notified_term: Term,
-    /// The digests of the state, until the end of the turn. They are saved unless the disk is low.
+    /// The digests of the state, until the end of the turn.
     pub(super) unsaved_state: Option<Bytes>,
     /// Whether the findings of comparisons may differ from the saved ones.
     pub(super) has_unsaved_findings: bool,
@@ -63,7 +59,6 @@ pub(super) struct Member {
     /// On a leader, the latest replica that has claimed a role on each host, with its probe.
     pub(super) probes: BTreeMap<NodeId, (Incarnation, Probe)>,
     pub(super) learners: KnownLearners,
-    observer: Option<Box<dyn Observer>>,
 }
 
 impl Member {
@@ -78,26 +73,25 @@ impl Member {
         let id = group.node().origin().group;
         group.set_checks(io.shared.comparisons.checks);
 
-        let mut observer = io.shared.observers.as_ref().map(|create| create(&config.name));
-        if let Some(observer) = &mut observer {
+        let observer = io.shared.observers.as_ref().map(|create| create(&config.name));
+        if observer.is_some() {
             group.record_steps();
-            group.report_to(Instant(0), observer.as_mut());
         }
+        let mut replica = HostedReplica::new(group, io.now, observer);
+        replica.report_steps(io.now);
 
         let timeouts = record.and_then(|record| record.timeouts);
         Self {
             id,
-            entrance: Entrance::new(group.node(), &config, record.and_then(Record::claim)),
-            was_stored: !group.node().configuration_in_force_ref().is_blank(),
+            entrance: Entrance::new(replica.node(), &config, record.and_then(Record::claim)),
+            was_stored: !replica.is_blank(),
             idling: Idling::new(id, io),
             seed: Some(seed),
             restaging: Restaging::Idle,
             pace: Pace::default(),
             config,
             channel,
-            replica: HostedReplica::new(group, io.now),
-            reported_leader: None,
-            leader_hint: None,
+            replica,
             is_retiring: false,
             other_groups: 0,
             founding: record.and_then(|record| record.founding),
@@ -109,7 +103,6 @@ impl Member {
             must_check_row: true,
             probes: BTreeMap::new(),
             learners: record.map(|record| record.learners.clone()).unwrap_or_default(),
-            observer,
         }
     }
 
@@ -150,9 +143,7 @@ impl Member {
             }
         }
 
-        if self.replica.has_new_commits() {
-            self.replica.record_progress();
-        }
+        self.replica.record_new_commits();
         if self.start_restaging(io) {
             *in_flight += 1;
         }
@@ -164,7 +155,7 @@ impl Member {
             io.discard_seed(self.id, unused);
         }
 
-        self.report_steps(io.now);
+        self.replica.report_steps(io.now);
         self.replica
             .group
             .limit_cache(io.disk.cache_bytes / u64::from(io.shared.open_count.max(1)));
@@ -194,12 +185,6 @@ impl Member {
             self.notified_term = node.term();
             let signal = GroupSignal::ConfiguredSince(self.configured_since, node.origin().cluster);
             io.signal(leader, self.id, signal);
-        }
-    }
-
-    fn report_steps(&mut self, now: Instant) {
-        if let Some(observer) = &mut self.observer {
-            self.replica.group.report_to(self.replica.clock(now), observer.as_mut());
         }
     }
 
@@ -254,15 +239,9 @@ impl Member {
     }
 
     fn notify_handle(&mut self, io: &mut Io<'_>) {
-        let hint = self.replica.node().leader_hint();
-        if hint != self.leader_hint
-            && let Some(leader) = hint
-        {
-            io.shared.news.push((self.channel, ReplicaNews::Leader(self.reported_leader, leader)));
-            self.reported_leader = Some(leader);
+        if let Some((earlier, leader)) = self.replica.take_new_leader() {
+            io.shared.news.push((self.channel, ReplicaNews::Leader(earlier, leader)));
         }
-        self.leader_hint = hint;
-
         if self.replica.group.has_local_answers() {
             io.shared.news.push((self.channel, ReplicaNews::Answers));
         }
@@ -273,18 +252,17 @@ impl Member {
         if !self.is_retiring {
             self.is_retiring = true;
             self.on_activity(io);
-            self.replica.group.retire(self.replica.clock(io.now));
+            self.replica.retire(io.now);
         }
     }
 
     /// Returns whether the transfer of leadership has ended, or was impossible.
     pub(super) fn has_retired(&self, now: Instant) -> bool {
-        self.replica.group.has_retired(self.replica.clock(now))
-            || self.replica.node().transfer_status().is_none()
+        self.replica.has_retired(now) || self.replica.node().transfer_status().is_none()
     }
 
     pub(super) fn end(&mut self, io: &mut Io<'_>) {
-        self.report_steps(io.now);
+        self.replica.report_steps(io.now);
         self.end_idling(io);
         io.shared.comparisons.forget(self.id);
         self.replica.end(&mut io.services());

@@ -291,7 +291,6 @@ impl Repair {
         main: &mut HostedReplica,
         record: &HostRecord,
         disk: &Disk,
-        is_observed: bool,
     ) -> Result<Option<Work>> {
         let Some(step) = self.next.take() else { return Ok(None) };
         let Some(restart) = main.group.release() else {
@@ -305,7 +304,7 @@ impl Repair {
             blank: blank_disk(main.id, main.node().id(), unix_ms, &mut self.random),
             options: self.options.clone(),
             initial: if self.is_stand_in { None } else { self.initial.clone() },
-            is_observed: is_observed && self.is_stand_in,
+            is_observed: main.is_observed() && self.is_stand_in,
             predecessors: record.incarnations.clone(),
         };
 
