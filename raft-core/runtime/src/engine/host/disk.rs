@@ -11,6 +11,7 @@ use raft_core::{
 };
 
 use super::{
+    groups::NamedDone,
     read_ahead::{Read, ReadResult},
     repair::corrupt_entries,
     saves::{Save, Saved},
@@ -42,6 +43,8 @@ pub(super) enum DiskDone {
     /// The store has verified a part of the log, and knows these entries to be corrupt.
     Scrubbed(Vec<CorruptEntries>),
     Entries(corrupt_entries::Done),
+    /// A step in the opening, closing or deletion of named groups.
+    Named(NamedDone),
     Checked {
         has_room: bool,
         /// The progress in a group's snapshot, or its corrupt file.
@@ -331,6 +334,7 @@ impl Disk {
             }
             DiskDone::Read(..)
             | DiskDone::Entries(_)
+            | DiskDone::Named(_)
             | DiskDone::Replaced(_)
             | DiskDone::Restaged(..)
             | DiskDone::Other => {}

@@ -402,8 +402,12 @@ impl Host {
         self.resources.outbox.on_finished();
 
         match completion.group {
-            Some(group) if is_named(group) => self.on_named_finished(now, network, completion),
             Some(_) if self.has_ended() => {}
+            Some(group) if is_named(group) => {
+                if let Some(mut groups) = self.dispatch(now, network) {
+                    groups.on_finished(group, completion.result);
+                }
+            }
             Some(_) => self.main.on_finished(now, completion.result),
             None => {
                 if let Ok(result) = completion.result.downcast::<DiskResult>() {
@@ -413,22 +417,17 @@ impl Host {
         }
     }
 
-    fn on_named_finished(&mut self, now: Instant, network: &mut Network, completion: Completion) {
-        let result = match self.dispatch(now, network) {
-            Some(mut groups) => groups.on_finished(completion),
-            None => {
-                self.named.as_mut().map_or(Ok(()), |groups| groups.on_finished_late(completion))
-            }
-        };
-
-        if let Err(error) = result {
-            self.failure.get_or_insert(error.into());
-        }
-    }
-
     fn on_disk_result(&mut self, now: Instant, network: &mut Network, result: DiskResult) {
         match result {
             Ok(DiskDone::Replaced(group)) => self.on_replaced(now, group),
+            Ok(DiskDone::Named(done)) => match self.dispatch(now, network) {
+                Some(mut groups) => groups.on_done(done),
+                None => self
+                    .named
+                    .as_mut()
+                    .expect("only named groups have such work")
+                    .on_done_late(done),
+            },
             Ok(_) if self.has_ended() => {}
             Ok(done) => self.on_disk_done(now, network, done),
             // The deletion of the directory may first have shown as a missing file.
@@ -462,7 +461,7 @@ impl Host {
             DiskDone::Entries(done) => {
                 self.entry_repair.on_done(done, &mut self.resources.lend(now, network));
             }
-            DiskDone::Replaced(_) | DiskDone::Other => {}
+            DiskDone::Named(_) | DiskDone::Replaced(_) | DiskDone::Other => {}
         }
     }
 

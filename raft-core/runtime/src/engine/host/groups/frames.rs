@@ -12,13 +12,13 @@ use raft_core::{
 
 use super::{
     Groups, Io,
-    log::{Done, Finished},
+    log::{Done, NamedDone},
     member::Member,
     table::Table,
 };
 use crate::{
     engine::{
-        Completion, ConnectionId, Defence,
+        ConnectionId, Defence,
         catalogue::Batch,
         group::Caller,
         host::{
@@ -32,7 +32,6 @@ use crate::{
         },
     },
     request::command::{Command, CommandReply},
-    store::StoreError,
 };
 
 fn no_route() -> Failure {
@@ -100,16 +99,10 @@ impl Groups {
     }
 
     /// Handles work that has finished after the end of the host.
-    pub(in crate::engine::host) fn on_finished_late(
-        &mut self,
-        completion: Completion,
-    ) -> Result<(), StoreError> {
-        if let Ok(finished) = completion.result.downcast::<Finished>()
-            && let Done::Started(id, started) = (*finished)?
-        {
+    pub(in crate::engine::host) fn on_done_late(&mut self, done: NamedDone) {
+        if let Done::Started(id, started) = done.0 {
             self.on_started_late(id, *started);
         }
-        Ok(())
     }
 }
 
@@ -146,18 +139,16 @@ impl Dispatch<'_> {
 
     pub(in crate::engine::host) fn on_finished(
         &mut self,
-        completion: Completion,
-    ) -> Result<(), StoreError> {
-        match completion.result.downcast::<Finished>() {
-            Ok(finished) => self.table.on_done((*finished)?, &mut self.io),
-            Err(result) => {
-                let member = completion.group.and_then(|id| self.table.on_finished(id));
-                if let Some(Member { replica, .. }) = member {
-                    replica.on_finished(self.io.now, result);
-                }
-            }
+        group: GroupId,
+        result: Box<dyn std::any::Any + Send>,
+    ) {
+        if let Some(member) = self.table.on_finished(group) {
+            member.replica.on_finished(self.io.now, result);
         }
-        Ok(())
+    }
+
+    pub(in crate::engine::host) fn on_done(&mut self, done: NamedDone) {
+        self.table.on_done(done.0, &mut self.io);
     }
 
     pub(in crate::engine::host) fn replace_snapshot(&mut self, group: GroupId, file: SnapshotFile) {

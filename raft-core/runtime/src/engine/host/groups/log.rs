@@ -11,14 +11,20 @@ use super::{
 };
 use crate::{
     Result,
-    engine::{Queue, Work},
-    store::{BlankState, Storage, StoreError, group_id},
+    engine::{
+        Queue, Work,
+        host::disk::{DiskDone, DiskResult},
+    },
+    store::{BlankState, Storage, StoreError},
     util::lock,
 };
 
 /// The result of work that is not a replica's own. An error stops the host, because all groups
 /// depend on the log.
-pub(super) type Finished = Result<Done, StoreError>;
+type Finished = Result<Done, StoreError>;
+
+/// A [`Done`] on its way through the host.
+pub(in crate::engine::host) struct NamedDone(pub(super) Done);
 
 pub(super) enum Done {
     Loaded(Vec<(GroupId, Journal)>),
@@ -49,8 +55,8 @@ impl Io<'_> {
         is_quick: bool,
         job: impl FnOnce() -> Finished + Send + 'static,
     ) {
-        // No group has the empty name, so this id only directs the result to the named groups.
-        self.run(Work::new(queue, Some(group_id("")), is_quick, job));
+        let job = move || -> DiskResult { Ok(DiskDone::Named(NamedDone(job()?))) };
+        self.outbox.run(Work::new(queue, None, is_quick, job));
     }
 
     fn on_log(&mut self, job: impl FnOnce(&mut Storage) -> Finished + Send + 'static) {

@@ -60,7 +60,6 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 pub(crate) use self::dormant::NewReplica;
-pub(super) use self::frames::{Dispatch, HostState, HostTask};
 use self::{
     comparison::Comparisons,
     liveness::Liveness,
@@ -71,6 +70,10 @@ use self::{
     table::Table,
     timekeeping::Timekeeping,
     wakes::Wakes,
+};
+pub(super) use self::{
+    frames::{Dispatch, HostState, HostTask},
+    log::NamedDone,
 };
 #[cfg(feature = "io")]
 pub(crate) use self::{
@@ -91,7 +94,7 @@ use super::{
 use crate::{
     GroupStatus, Result,
     engine::{
-        GroupObservers, Level, ServerSettings, Settings, Work,
+        GroupObservers, Level, ServerSettings, Settings,
         catalogue::{Catalogue, Change, SharedCatalogue},
         client::{ReplicaNews, ReplicaRequest},
         group::Group,
@@ -175,10 +178,6 @@ struct Io<'a> {
 }
 
 impl Io<'_> {
-    fn run(&mut self, work: Work) {
-        self.outbox.run(work);
-    }
-
     /// Returns whether the cluster lists this host with this disk. A host that only claims the id of
     /// another must not take its place in any group.
     fn is_member_of_hosts(&self) -> bool {
