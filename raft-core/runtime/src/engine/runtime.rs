@@ -11,7 +11,7 @@ use super::{
     Engine, Entropy, ServerSettings, Settings,
     catalogue::{CatalogueStart, SharedCatalogue},
     client::NewChannel,
-    host::{Groups, NewReplica},
+    host::{NamedGroups, NewReplica},
 };
 use crate::{
     Error, GroupStatus, Replicated, Result,
@@ -49,7 +49,7 @@ impl Engine {
         let mut random = ChaCha8Rng::from_seed(entropy.seed);
         let entropy = Entropy { seed: random.random(), ..entropy };
         let catalogue = SharedCatalogue::default();
-        let groups = Groups::new(
+        let groups = NamedGroups::new(
             &settings,
             &server,
             &mut storage,
@@ -87,14 +87,14 @@ impl Engine {
     pub fn is_host_alive(&self, node: NodeId) -> bool {
         self.host
             .as_ref()
-            .and_then(|host| host.groups())
+            .and_then(|host| host.named_groups())
             .is_some_and(|groups| groups.is_alive(node))
     }
 
     /// Returns the Raft node of the running replica of the group `name`, and whether it is idle.
     #[must_use]
     pub fn group_node(&self, name: &str) -> Option<(&raft_core::Node, bool)> {
-        self.host.as_ref()?.groups()?.node(name)
+        self.host.as_ref()?.named_groups()?.node(name)
     }
 
     pub(super) fn take_runtime_requests(&mut self) {
@@ -106,7 +106,7 @@ impl Engine {
         for request in
             mailbox.take_if(|request| !has_ended || matches!(request, RuntimeRequest::Open(..)))
         {
-            match (request, self.host.as_mut().and_then(|host| host.groups_in_any_phase())) {
+            match (request, self.host.as_mut().and_then(|host| host.named_groups_in_any_phase())) {
                 (RuntimeRequest::Open(channel, replica), groups) => {
                     let channel = self.client.add_channel(channel, &self.doorbell);
                     if let Some((groups, replica)) = groups.zip(replica) {
@@ -138,7 +138,9 @@ impl Engine {
 
     /// Passes the requests of the handles to their replicas.
     pub(super) fn notify_replicas(&mut self) {
-        let Some(groups) = self.host.as_mut().and_then(|host| host.groups_mut()) else { return };
+        let Some(groups) = self.host.as_mut().and_then(|host| host.named_groups_mut()) else {
+            return;
+        };
         for (group, request) in self.client.take_replica_requests() {
             groups.on_request(group, request);
         }
@@ -148,7 +150,7 @@ impl Engine {
     pub(super) fn notify_handles(&mut self, now: Instant) {
         // The groups of a held host get no turn, so their work must not ask for one.
         let host = self.host.as_mut().filter(|host| !host.is_held());
-        let Some(groups) = host.and_then(|host| host.groups_mut()) else { return };
+        let Some(groups) = host.and_then(|host| host.named_groups_mut()) else { return };
         for (channel, news) in groups.take_news() {
             self.client.on_replica_news(now, channel, news);
         }

@@ -19,7 +19,7 @@ mod services;
 
 pub(super) use self::{
     coordinator::Host,
-    groups::Groups,
+    groups::NamedGroups,
     lifecycle::{join_check::Finding, role_assignment::Claim},
 };
 pub(crate) use self::{groups::NewReplica, lifecycle::replaced_clusters::Replaced};

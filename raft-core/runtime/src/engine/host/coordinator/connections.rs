@@ -47,7 +47,7 @@ fn check_user(
 impl Host {
     fn admission(&self) -> Admission<'_> {
         Admission {
-            main: self.main.group.as_ref(),
+            main: self.groups.main.group.as_ref(),
             greeting: self.greeter.current(),
             peers: &self.resources.peers,
             clients: &self.clients,
@@ -119,7 +119,7 @@ impl Host {
 
         let Some(node) = dialed.or(theirs.hello.node) else {
             self.greeter.current().check_same_cluster(&theirs)?;
-            self.clients.serve(network, self.main.node(), connection, handle_of);
+            self.clients.serve(network, self.groups.main.node(), connection, handle_of);
             return Ok(());
         };
 
@@ -175,12 +175,12 @@ impl Host {
 
     /// Stops a new server if its types differ from those of the existing cluster that it has dialed.
     fn stop_if_unable_to_join(&mut self, theirs: &Greeting, dialed: Option<NodeId>) {
-        if self.main.is_blank()
+        if self.groups.main.is_blank()
             && !self.is_repairing()
             && theirs.cluster_id().is_some()
             && self.greeter.current().check_same_cluster(theirs).is_ok()
             && let Some(node) = dialed
-            && let Some(conflict) = self.main.group.peer_conflict(&theirs.extension.schema)
+            && let Some(conflict) = self.groups.main.group.peer_conflict(&theirs.extension.schema)
         {
             let reason = format!(
                 "this server cannot join, because {node} has incompatible types: {conflict}"
@@ -226,11 +226,9 @@ impl Host {
         }
 
         self.resources.peers.on_open(now, network, connection, node, theirs);
-        if let Some(groups) = &mut self.named {
-            groups.on_link_changed(node);
-        }
+        self.groups.on_link_changed(node);
 
-        if let Some(reminder) = self.main.reminder_for(node) {
+        if let Some(reminder) = self.groups.main.reminder_for(node) {
             network.send(now, connection, &Control::Acknowledged(reminder).encode());
         }
         self.removals.send(now, network, connection);
@@ -251,7 +249,7 @@ impl Host {
 
     fn learn_from(&mut self, node: NodeId, theirs: &Greeting) {
         self.damaged.on_greeting(node, theirs, &mut self.resources.outbox);
-        remember_claim(self.main.node(), node, theirs, &mut self.record);
+        remember_claim(self.groups.main.node(), node, theirs, &mut self.record);
         if let Some(pending) = &theirs.extension.pending_removals {
             self.note_own_removal(&pending.removals);
         }
@@ -276,21 +274,16 @@ impl Host {
         self.needs_refresh |= peer.is_some();
 
         if let Some(node) = self.resources.peers.on_closed(now, network.timeout_ns(), *connection) {
-            self.main.record_progress();
+            self.groups.main.record_progress();
             self.resources.messages.forget(node);
-            if let Some(groups) = &mut self.named {
-                groups.on_link_changed(node);
-            }
-            self.main.step(now, Input::Unreachable(node));
+            self.groups.on_link_changed(node);
+            self.groups.main.step(now, Input::Unreachable(node));
         }
 
         if self.resources.messages.chunk_carriers.remove(connection)
             && let Some(node) = peer
         {
-            self.main.on_connection_lost(now, node);
-            if let Some(groups) = &mut self.named {
-                groups.on_connection_lost(now, node);
-            }
+            self.groups.on_connection_lost(now, node);
         }
 
         let remote = peer.map_or_else(|| address.clone(), |node| format!("{node} at {address}"));

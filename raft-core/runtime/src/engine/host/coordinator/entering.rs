@@ -17,7 +17,7 @@ use crate::engine::{
 impl Host {
     /// Returns the check that keeps the replicas from running. A blank replica has nothing to serve.
     pub(super) fn pending_join_check(&self) -> Option<&JoinCheck> {
-        self.join_check.as_ref().filter(|_| !self.main.is_blank())
+        self.join_check.as_ref().filter(|_| !self.groups.main.is_blank())
     }
 
     /// Returns whether the replicas must not run, because they may belong to the wrong cluster.
@@ -32,7 +32,7 @@ impl Host {
 
     /// Takes the turn of a held server, which only greets its peers.
     pub(super) fn hold(&mut self, now: Instant, network: &mut Network) {
-        self.main.group.discard_local_requests();
+        self.groups.main.group.discard_local_requests();
         if mem::take(&mut self.needs_refresh) && self.failure.is_none() {
             self.failure = self.refresh(now, network).err();
         }
@@ -155,7 +155,7 @@ impl Host {
     /// have voted and acknowledged entries since, so only a repair can bring this node back.
     pub(in crate::engine) fn on_id_in_use(&mut self) {
         let is_entering = self.may_enter || self.record.is_returning;
-        if !is_entering || self.main.is_blank() || self.is_repairing() {
+        if !is_entering || self.groups.main.is_blank() || self.is_repairing() {
             return;
         }
 
@@ -174,7 +174,7 @@ impl Host {
 
         // A new disk passes its predecessor's removal while it catches up.
         let is_new = self.record.is_joining && !self.record.was_added;
-        if self.main.is_blank() {
+        if self.groups.main.is_blank() {
             if self.record.is_joining && self.report(now).is_other_disk_member() {
                 self.replace_lost_disk();
             }

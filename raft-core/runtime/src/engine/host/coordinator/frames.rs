@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use raft_core::{
-    Envelope, Input, Instant, NodeId,
+    Instant, NodeId,
     client::{
         Never,
         protocol::{Operate, Operated},
@@ -16,21 +16,19 @@ use crate::{
         group::Caller,
         host::{
             connections::access_control,
-            groups::{HostTask, catalogue_commands, catalogue_reports::Survey},
+            groups::{HostTask, catalogue_commands},
             monitoring::comparison,
-            repair::lost_writes::find_loss,
         },
         network::{
             Failure, FailureKind, Incoming, Network,
             comparison::ComparisonFrame,
-            frame::{self, Control, UntypedFrame, kind},
+            frame::{self, Acknowledged, Control, UntypedFrame, kind},
         },
     },
     request::{
         command::{Command, CommandReply},
         page,
     },
-    store::is_named,
 };
 
 impl Host {
@@ -73,10 +71,8 @@ impl Host {
         match frame::split(frame) {
             // The handle repeats its request.
             (kind, _) if self.is_held() && kind != Some(kind::CONTROL) => {}
-            _ if self.is_routed(frame) => {
-                if let Some(mut groups) = self.dispatch(now, network) {
-                    let _ = groups.on_request(None, frame.into());
-                }
+            _ if self.groups.is_routed(frame) => {
+                let _ = self.dispatch(now, network).on_routed_request(None, frame.into());
             }
             (Some(kind::CONTROL), body) => {
                 if let Some(Control::Command(number, command)) = Control::decode(body) {
@@ -90,11 +86,6 @@ impl Host {
         }
     }
 
-    /// Returns whether `frame` is a request for a named group.
-    fn is_routed(&self, frame: &[u8]) -> bool {
-        self.named.is_some() && frame.first() == Some(&kind::ROUTED)
-    }
-
     fn on_client_frame(
         &mut self,
         now: Instant,
@@ -106,7 +97,7 @@ impl Host {
             return Err(Failure::new(FailureKind::Ended, "this node serves no cluster yet"));
         }
 
-        let is_routed = self.is_routed(&frame);
+        let is_routed = self.groups.is_routed(&frame);
         let is_restricted = network.access(connection) == Some(Access::Client);
 
         if is_restricted && !self.access.is_for_all(&frame, is_routed) {
@@ -115,8 +106,7 @@ impl Host {
             self.note_forbidden();
             Ok(())
         } else if is_routed {
-            let Some(mut groups) = self.dispatch(now, network) else { return Ok(()) };
-            groups.on_request(Some(connection), frame)
+            self.dispatch(now, network).on_routed_request(Some(connection), frame)
         } else {
             self.on_request(now, network, Caller::Remote(connection), frame)
         }
@@ -141,16 +131,16 @@ impl Host {
     ) -> Result<(), Failure> {
         if let Some(refusal) = self.refusal_of(&frame) {
             self.note(Defence::RequestRefused);
-            self.resources.lend(now, network).respond(self.main.id, from, refusal);
+            self.resources.lend(now, network).respond(self.groups.main.id, from, refusal);
             return Ok(());
         }
 
         let peers = &self.resources.peers;
         let requested = self.removals.requested_by(&frame, now, network, self.node(), peers);
-        self.main.on_request(now, from, frame)?;
+        self.groups.main.on_request(now, from, frame)?;
 
         if let Some(requested) = requested {
-            self.removals.on_request_handled(requested, self.main.node());
+            self.removals.on_request_handled(requested, self.groups.main.node());
             self.needs_refresh = true;
         }
         Ok(())
@@ -190,9 +180,8 @@ impl Host {
     }
 
     fn on_command(&mut self, now: Instant, command: &Command) -> CommandReply {
-        let is_held = self.is_held();
-        match (command, &mut self.named) {
-            (Command::Status, _) => {
+        match command {
+            Command::Status => {
                 let mut status = self.report(now).status();
                 if let Some(cause) = status.health.and_then(|health| self.why_outside(now, health))
                 {
@@ -200,13 +189,12 @@ impl Host {
                 }
                 CommandReply::status(status)
             }
-            (Command::Init, _) => self.on_init(now),
-            _ if is_held => CommandReply::Declined("this node serves no cluster yet".into()),
-            (Command::Catalogue(command), Some(groups)) => {
-                let survey = Survey { node: self.main.node(), peers: &self.resources.peers };
-                catalogue_commands::on_command(command, groups, &survey)
+            Command::Init => self.on_init(now),
+            _ if self.is_held() => CommandReply::Declined("this node serves no cluster yet".into()),
+            Command::Catalogue(command) => {
+                catalogue_commands::on_command(command, &mut self.groups, &self.resources.peers)
             }
-            _ => self.main.on_command(now, command, self.resources.disk.is_low()),
+            _ => self.groups.main.on_command(now, command, self.resources.disk.is_low()),
         }
     }
 
@@ -238,17 +226,7 @@ impl Host {
             Control::Greeting(greeting) => self.on_greeting(from, *greeting)?,
             Control::Comparison(frame) => self.on_comparison(now, network, from, frame),
             Control::Entries(frame) => self.on_entries_frame(now, network, from, frame),
-            Control::Acknowledged(reminder) => {
-                let loss = match self.dispatch(now, network) {
-                    Some(mut groups) if is_named(reminder.group) => {
-                        groups.on_reminder(from, reminder)
-                    }
-                    _ => find_loss(self.main.group.as_ref(), from, reminder),
-                };
-                if let Some(loss) = loss {
-                    self.on_rollback(loss);
-                }
-            }
+            Control::Acknowledged(reminder) => self.on_reminder(now, network, from, reminder),
             Control::Rebuild(incarnation, roles)
                 if incarnation == self.incarnation() && self.phase == Phase::Running =>
             {
@@ -264,7 +242,7 @@ impl Host {
             Control::Rejected(reason) => {
                 self.note_failure(&from.to_string(), &Failure::new(FailureKind::Foreign, reason));
             }
-            Control::NeedsEntryAfter(index) => self.main.ensure_entry_after(now, index),
+            Control::NeedsEntryAfter(index) => self.groups.main.ensure_entry_after(now, index),
             _ => {}
         }
         Ok(())
@@ -279,10 +257,8 @@ impl Host {
     ) {
         let replica = if self.repair.is_stand_in() || self.has_ended() || self.is_held() {
             None
-        } else if is_named(frame.group) {
-            self.groups_mut().and_then(|groups| groups.touch_replica(frame.group))
         } else {
-            Some(&mut self.main)
+            self.groups.touch(frame.group)
         };
 
         match replica.filter(|replica| replica.node().origin().cluster == frame.cluster) {
@@ -310,15 +286,10 @@ impl Host {
 
         match frame::split(&frame) {
             (Some(kind::RAFT), body) => self.on_messages(now, network, from, body),
-            (Some(kind::SIGNAL), body) if self.named.is_some() => {
+            (Some(kind::SIGNAL), body) if self.groups.named().is_some() => {
                 self.on_signal(now, network, from, body);
             }
-            (Some(kind::ROUTED), _) if self.named.is_some() => {
-                if let Some(mut groups) = self.dispatch(now, network) {
-                    groups.on_chunk(from, frame)?;
-                }
-            }
-            _ => self.main.on_chunk(now, from, frame)?,
+            _ => self.dispatch(now, network).on_chunk(from, frame)?,
         }
         Ok(())
     }
@@ -331,7 +302,8 @@ impl Host {
 
         for envelope in envelopes {
             // The node trusts the `from` field, so it must be the connection's peer.
-            let is_accepted = envelope.from == from && self.deliver(now, network, envelope);
+            let is_accepted =
+                envelope.from == from && self.dispatch(now, network).on_message(envelope);
             if !is_accepted {
                 self.note(Defence::MessageRejected);
                 self.meters.counters.rejected_messages += 1;
@@ -339,21 +311,27 @@ impl Host {
         }
     }
 
-    /// Passes a Raft message to its replica. Returns `false` if the replica rejects it, or if it is for
-    /// a named group and this host has ended or does not support named groups.
-    fn deliver(&mut self, now: Instant, network: &mut Network, envelope: Envelope) -> bool {
-        if is_named(envelope.group) {
-            self.dispatch(now, network).is_some_and(|mut groups| groups.on_message(envelope))
-        } else {
-            self.main.step(now, Input::Receive(Box::new(envelope)))
+    fn on_signal(&mut self, now: Instant, network: &mut Network, from: NodeId, body: &[u8]) {
+        match self.dispatch(now, network).on_signal(from, body) {
+            Some(HostTask::Propose(batch)) => {
+                self.proposals.propose_batch(now, &mut self.groups, batch)
+            }
+            Some(HostTask::CheckReminder(reminder)) => {
+                self.on_reminder(now, network, from, reminder)
+            }
+            None => {}
         }
     }
 
-    fn on_signal(&mut self, now: Instant, network: &mut Network, from: NodeId, body: &[u8]) {
-        match self.dispatch(now, network).and_then(|mut groups| groups.on_signal(from, body)) {
-            Some(HostTask::Propose(batch)) => self.propose_batch(now, batch),
-            Some(HostTask::Repair(loss)) => self.on_rollback(loss),
-            None => {}
+    fn on_reminder(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        from: NodeId,
+        reminder: Acknowledged,
+    ) {
+        if let Some(loss) = self.dispatch(now, network).on_reminder(from, reminder) {
+            self.on_rollback(loss);
         }
     }
 }

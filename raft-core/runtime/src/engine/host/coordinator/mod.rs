@@ -20,7 +20,7 @@ mod refresh;
 mod replacement;
 mod start;
 
-use raft_core::{GroupId, Incarnation, Instant, Node, NodeId, Term, driver::SnapshotFile};
+use raft_core::{GroupId, Incarnation, Instant, Node, NodeId, Term};
 
 use super::{
     connections::{
@@ -28,7 +28,7 @@ use super::{
         isolation::Isolation,
     },
     disk::{DiskDone, DiskResult},
-    groups::{Dispatch, Groups, HostState, catalogue_commands},
+    groups::{Dispatch, Groups, HostState, NamedGroups, catalogue_commands},
     lifecycle::{
         bootstrap::PendingBootstrap, configured_settings::Configured, host_record::HostRecord,
         join_check::JoinCheck, leader_proposals::Proposals, leadership_events::LeadershipEvents,
@@ -36,23 +36,19 @@ use super::{
     },
     monitoring::{metrics::Meters, server_status::Report},
     repair::{corrupt_entries::EntryRepair, damaged_peers::DamagedPeers, damaged_server::Repair},
-    replica::{EntryRequest, HostedReplica, Notice},
-    saves::{Save, Saved},
+    replica::Notice,
+    saves::Save,
     services::Resources,
 };
 use crate::{
     Error, Result,
     engine::{
         Action, Completion, Defence, Level, Metric,
-        catalogue::Batch,
         group::Conflict,
-        network::{
-            Network,
-            frame::{Control, Greeting},
-        },
+        network::{Network, frame::Greeting},
     },
     request::{call::Reply, feed::End, web::WebFilter},
-    store::{StoreError, is_named},
+    store::StoreError,
     util::earliest,
 };
 
@@ -66,9 +62,7 @@ enum Phase {
 }
 
 pub(in crate::engine) struct Host {
-    main: HostedReplica,
-    /// The named groups of a `Runtime`, whose main group then replicates their catalogue.
-    named: Option<Box<Groups>>,
+    groups: Groups,
     resources: Resources,
 
     clients: Clients,
@@ -107,49 +101,43 @@ pub(in crate::engine) struct Host {
 
 impl Host {
     pub(in crate::engine) fn node(&self) -> &Node {
-        self.main.node()
+        self.groups.main.node()
     }
 
     pub(in crate::engine) fn incarnation(&self) -> Incarnation {
-        self.main.incarnation()
+        self.groups.main.incarnation()
     }
 
-    pub(in crate::engine) fn groups(&self) -> Option<&Groups> {
-        self.named.as_deref()
+    pub(in crate::engine) fn named_groups(&self) -> Option<&NamedGroups> {
+        self.groups.named()
     }
 
-    pub(in crate::engine) fn groups_mut(&mut self) -> Option<&mut Groups> {
-        if self.has_ended() { None } else { self.named.as_deref_mut() }
+    pub(in crate::engine) fn named_groups_mut(&mut self) -> Option<&mut NamedGroups> {
+        if self.has_ended() { None } else { self.groups.named_mut() }
     }
 
-    pub(in crate::engine) fn groups_in_any_phase(&mut self) -> Option<&mut Groups> {
-        self.named.as_deref_mut()
+    pub(in crate::engine) fn named_groups_in_any_phase(&mut self) -> Option<&mut NamedGroups> {
+        self.groups.named_mut()
     }
 
-    /// Returns the entry point of the named groups, unless the host has none or has ended.
-    fn dispatch<'a>(&'a mut self, now: Instant, network: &'a mut Network) -> Option<Dispatch<'a>> {
-        if self.has_ended() {
-            return None;
-        }
-
-        let groups = self.named.as_deref_mut()?;
+    fn dispatch<'a>(&'a mut self, now: Instant, network: &'a mut Network) -> Dispatch<'a> {
         let host = HostState {
-            main: &self.main,
+            has_ended: self.has_ended(),
             is_stand_in: self.repair.is_stand_in(),
-            is_repairing: self.record.repair.is_some(),
+            is_repairing: self.is_repairing(),
             awaits_addition: self.record.is_joining && !self.record.was_added,
             // A recovery drops the terms of the bootstrap, but keeps the catalogue.
             began_with_catalogue: self.record.founding.is_some()
                 || !self.record.replaced.is_empty(),
         };
-        Some(groups.dispatch(host, self.resources.lend(now, network)))
+        Dispatch::new(&mut self.groups, host, self.resources.lend(now, network))
     }
 
     fn report(&self, now: Instant) -> Report<'_> {
         Report {
             now,
-            main: &self.main,
-            groups: self.groups(),
+            main: &self.groups.main,
+            named: self.groups.named(),
             resources: &self.resources,
             clients: &self.clients,
             repair: &self.repair,
@@ -180,7 +168,7 @@ impl Host {
     /// Returns the previous leader and the present one, if the node has learned of a leader since the
     /// last call.
     pub(in crate::engine) fn take_new_leader(&mut self) -> Option<(Option<NodeId>, NodeId)> {
-        self.main.take_new_leader()
+        self.groups.main.take_new_leader()
     }
 
     pub(in crate::engine) fn take_local_responses(&mut self) -> Vec<Vec<u8>> {
@@ -216,14 +204,12 @@ impl Host {
         }
 
         earliest([
-            self.main.deadline(),
-            self.main.comparison_deadline(),
+            self.groups.deadline(),
             self.resources.disk.deadline(),
             self.resources.peers.deadline(),
             self.next_refresh(),
             self.removals.deadline(),
             self.entry_repair.deadline(),
-            self.groups().and_then(Groups::deadline),
         ])
     }
 
@@ -246,16 +232,16 @@ impl Host {
         }
 
         let has_retired =
-            self.phase == Phase::Retiring && (self.is_held() || self.main.has_retired(now));
+            self.phase == Phase::Retiring && (self.is_held() || self.groups.main.has_retired(now));
         if self.failure.is_some() || has_retired || self.repair.has_next_step() {
             self.end(now, network);
         }
 
         if !self.is_held() {
-            self.leadership.update(self.main.node());
+            self.leadership.update(self.groups.main.node());
         }
         if !self.repair.is_stand_in() {
-            self.main.report_steps(now);
+            self.groups.main.report_steps(now);
         }
 
         if self.has_ended() {
@@ -264,26 +250,26 @@ impl Host {
     }
 
     fn advance(&mut self, now: Instant, network: &mut Network) -> Result<()> {
-        self.main.group.tick(now);
-        self.main.group.begin_turn(now);
+        self.groups.main.group.tick(now);
+        self.groups.main.group.begin_turn(now);
         if let Some((group, file)) = self.resources.disk.take_corrupt_snapshot() {
             self.note(Defence::SnapshotCorrupt);
-            self.replace_snapshot(now, network, group, file);
+            self.dispatch(now, network).replace_snapshot(group, file);
         }
         self.repair_entries(now, network)?;
 
         self.needs_refresh |= self.next_refresh().is_some_and(|at| at <= now);
-        self.needs_refresh |= self.isolation.update(now, self.main.node());
-        self.needs_refresh |= self.is_joining() && self.main.has_new_commits();
+        self.needs_refresh |= self.isolation.update(now, self.groups.main.node());
+        self.needs_refresh |= self.is_joining() && self.groups.main.has_new_commits();
         self.run_main(now, network)?;
-        self.main.record_new_commits();
+        self.groups.main.record_new_commits();
 
         let peers = &mut self.resources.peers;
-        self.meters.update(now, self.main.node());
-        self.removals.close_revoked(now, network, self.main.node(), &self.clients);
+        self.meters.update(now, self.groups.main.node());
+        self.removals.close_revoked(now, network, self.groups.main.node(), &self.clients);
         peers.dial(now, network, &self.addresses);
 
-        if self.named.is_some() {
+        if self.groups.named().is_some() {
             self.run_named(now, network);
             self.run_main(now, network)?;
         }
@@ -295,13 +281,15 @@ impl Host {
     /// Handles the outputs of the main group, and all that follows from them.
     fn run_main(&mut self, now: Instant, network: &mut Network) -> Result<()> {
         loop {
-            while let Some(notice) = self.main.poll(&mut self.resources.lend(now, network))? {
+            while let Some(notice) =
+                self.groups.main.poll(&mut self.resources.lend(now, network))?
+            {
                 self.on_notice(notice);
             }
 
-            self.needs_refresh |= self.configured.is_outdated(self.main.node());
-            self.needs_refresh |= self.removals.is_decided(self.main.node());
-            self.needs_refresh |= self.addresses.on_applied(self.main.node().applied());
+            self.needs_refresh |= self.configured.is_outdated(self.groups.main.node());
+            self.needs_refresh |= self.removals.is_decided(self.groups.main.node());
+            self.needs_refresh |= self.addresses.on_applied(self.groups.main.node().applied());
             if !self.needs_refresh {
                 return Ok(());
             }
@@ -330,18 +318,16 @@ impl Host {
     }
 
     fn run_named(&mut self, now: Instant, network: &mut Network) {
-        let has_catalogue = catalogue_commands::has_begun(self.main.group.as_mut());
-        let had_sole_voter = self.record.has_sole_voter;
-        let Some(mut groups) = self.dispatch(now, network) else { return };
-
-        let batch = groups.turn(has_catalogue);
-        if had_sole_voter && groups.has_registered() {
+        let batch = self.dispatch(now, network).run_named();
+        if self.record.has_sole_voter
+            && self.groups.named().is_some_and(|named| named.has_registered(self.node().id()))
+        {
             self.record.has_sole_voter = false;
             self.needs_refresh = true;
         }
 
         if let Some(batch) = batch {
-            self.propose_batch(now, batch);
+            self.proposals.propose_batch(now, &mut self.groups, batch);
         }
     }
 
@@ -350,14 +336,8 @@ impl Host {
         let has_book = !self.addresses.replicated().is_empty();
         self.phase == Phase::Running
             && !self.is_held()
-            && !self.main.is_blank()
-            && catalogue_commands::is_missing(self.main.group.as_mut(), has_book)
-    }
-
-    fn propose_batch(&mut self, now: Instant, batch: Batch) {
-        if let Some(groups) = &self.named {
-            self.proposals.propose_batch(now, self.main.group.as_mut(), groups, batch);
-        }
+            && !self.groups.main.is_blank()
+            && catalogue_commands::is_missing(self.groups.main.group.as_mut(), has_book)
     }
 
     fn start_disk_work(&mut self, now: Instant) {
@@ -367,29 +347,9 @@ impl Host {
         }
 
         if disk.is_check_due(now) {
-            let replicas_from = |first: GroupId| {
-                let main = (self.main.id >= first).then_some(self.main.group.as_ref());
-                let named = self.named.iter().flat_map(move |groups| groups.replicas_from(first));
-                main.into_iter().chain(named)
-            };
-            let replicas = replicas_from(disk.next_to_scrub()).chain(replicas_from(GroupId(0)));
-            outbox.run(disk.check(now, replicas));
-        }
-    }
-
-    fn replace_snapshot(
-        &mut self,
-        now: Instant,
-        network: &mut Network,
-        group: GroupId,
-        file: SnapshotFile,
-    ) {
-        if is_named(group)
-            && let Some(mut groups) = self.dispatch(now, network)
-        {
-            groups.replace_snapshot(group, file);
-        } else if let Some(EntryRequest { leader, index }) = self.main.replace_snapshot(now, file) {
-            self.resources.lend(now, network).notify(leader, &Control::NeedsEntryAfter(index));
+            let later = self.groups.replicas_from(disk.next_to_scrub());
+            let replicas = later.chain(self.groups.replicas_from(GroupId(0)));
+            outbox.run(disk.check(now, replicas.map(|replica| replica.group.as_ref())));
         }
     }
 
@@ -403,12 +363,7 @@ impl Host {
 
         match completion.group {
             Some(_) if self.has_ended() => {}
-            Some(group) if is_named(group) => {
-                if let Some(mut groups) = self.dispatch(now, network) {
-                    groups.on_finished(group, completion.result);
-                }
-            }
-            Some(_) => self.main.on_finished(now, completion.result),
+            Some(group) => self.groups.on_finished(now, group, completion.result),
             None => {
                 if let Ok(result) = completion.result.downcast::<DiskResult>() {
                     self.on_disk_result(now, network, *result);
@@ -420,14 +375,7 @@ impl Host {
     fn on_disk_result(&mut self, now: Instant, network: &mut Network, result: DiskResult) {
         match result {
             Ok(DiskDone::Replaced(group)) => self.on_replaced(now, group),
-            Ok(DiskDone::Named(done)) => match self.dispatch(now, network) {
-                Some(mut groups) => groups.on_done(done),
-                None => self
-                    .named
-                    .as_mut()
-                    .expect("only named groups have such work")
-                    .on_done_late(done),
-            },
+            Ok(DiskDone::Named(done)) => self.dispatch(now, network).on_named_done(done),
             Ok(_) if self.has_ended() => {}
             Ok(done) => self.on_disk_done(now, network, done),
             // The deletion of the directory may first have shown as a missing file.
@@ -443,11 +391,8 @@ impl Host {
         self.resources.disk.on_done(now, &done);
 
         match done {
-            DiskDone::Saved(saved) => self.on_saved(now, network, saved),
-            DiskDone::Read(result) => match self.dispatch(now, network) {
-                Some(mut groups) if is_named(result.group) => groups.on_read(result),
-                _ => self.main.on_read(now, result),
-            },
+            DiskDone::Saved(saved) => self.groups.on_saved(now, saved),
+            DiskDone::Read(result) => self.groups.on_read(now, result),
             DiskDone::Checked { .. } => self.on_space_checked(now, network, was_low),
             DiskDone::Restaged(file, meta) => {
                 if let Some(bootstrap) = &mut self.bootstrap {
@@ -465,15 +410,6 @@ impl Host {
         }
     }
 
-    fn on_saved(&mut self, now: Instant, network: &mut Network, mut saved: Saved) {
-        for (_, batch) in saved.batches.extract_if(.., |(group, _)| !is_named(*group)) {
-            self.main.on_saved(now, batch);
-        }
-        if let Some(mut groups) = self.dispatch(now, network) {
-            groups.on_saved(saved);
-        }
-    }
-
     fn on_space_checked(&mut self, now: Instant, network: &mut Network, was_low: bool) {
         let is_low = self.resources.disk.is_low();
         if is_low != was_low {
@@ -482,16 +418,13 @@ impl Host {
             } else {
                 self.log(Level::Info, "the disk has room again".into());
             }
-            self.main.group.set_out_of_space(is_low);
+            self.groups.set_out_of_space(is_low);
             self.needs_refresh = true;
         }
 
         if is_low {
             self.note(Defence::DiskLow);
-            self.main.hand_over(now, &self.resources.peers);
-            if let Some(mut groups) = self.dispatch(now, network) {
-                groups.hand_over();
-            }
+            self.dispatch(now, network).hand_over();
         }
     }
 
@@ -502,10 +435,10 @@ impl Host {
         }
 
         let have_groups_retired =
-            self.is_held() || self.groups_mut().is_none_or(|groups| groups.retire(now));
+            self.is_held() || self.named_groups_mut().is_none_or(|groups| groups.retire(now));
         if have_groups_retired {
             self.phase = Phase::Retiring;
-            self.main.retire(now);
+            self.groups.main.retire(now);
         }
     }
 
@@ -513,11 +446,8 @@ impl Host {
         assert!(!self.has_ended(), "a node ends once");
         let was_running = self.phase == Phase::Running;
 
-        if let Some(mut groups) = self.dispatch(now, network) {
-            groups.end();
-        }
+        self.dispatch(now, network).end();
         self.phase = Phase::Ended;
-        self.main.end(&mut self.resources.lend(now, network));
 
         if !self.repair.has_next_step() {
             self.report_corruption(now, network, was_running);
@@ -530,7 +460,7 @@ impl Host {
 
         // A supervisor will start the server again, which must neither reopen the second cluster nor give up
         // the last copy of an entry.
-        let conflict = Conflict::of(self.main.node());
+        let conflict = Conflict::of(self.groups.main.node());
         self.record.conflict = conflict.or(self.record.conflict);
         if (self.record.rival.is_some() || conflict.is_some()) && !self.repair.has_next_step() {
             let Resources { disk, outbox, .. } = &mut self.resources;
@@ -544,8 +474,8 @@ impl Host {
         let Resources { disk, outbox, .. } = &mut self.resources;
         // A stop must not fail for lack of space, and a store in memory has no next start.
         let records_states = !disk.is_low() && self.record.repair.is_none() && !disk.is_quick;
-        let main = if records_states { self.main.group.final_state() } else { None };
-        let named = match &self.named {
+        let main = if records_states { self.groups.main.group.final_state() } else { None };
+        let named = match self.groups.named() {
             Some(groups) if records_states => groups.final_records(),
             _ => Vec::new(),
         };

@@ -93,15 +93,15 @@ impl Host {
     /// Takes the next step in the repair of this node and, on the leader, in that of each peer. Returns
     /// the notices for those peers.
     fn advance_repairs(&mut self, now: Instant, network: &mut Network) -> Vec<(NodeId, Control)> {
-        self.repair.finish(&self.main, &mut self.record, &mut self.resources.outbox);
+        self.repair.finish(&self.groups.main, &mut self.record, &mut self.resources.outbox);
 
         let is_rebuilding = self.is_repairing() && !self.repair.is_stand_in();
         let services = &mut self.resources.lend(now, network);
-        self.damaged.advance(self.main.group.as_mut(), &self.record, is_rebuilding, services)
+        self.damaged.advance(self.groups.main.group.as_mut(), &self.record, is_rebuilding, services)
     }
 
     fn exchange_removals(&mut self, now: Instant, network: &mut Network) {
-        let own = self.main.node();
+        let own = self.groups.main.node();
         let peers = &self.resources.peers;
 
         self.removals.update_pending(own, peers);
@@ -114,7 +114,7 @@ impl Host {
     /// Learns of replaced clusters from the peers, and compares the configured timeouts with theirs.
     fn exchange_with_peers(&mut self, now: Instant) {
         let Resources { peers, outbox, .. } = &mut self.resources;
-        let main = self.main.group.as_mut();
+        let main = self.groups.main.group.as_mut();
 
         replaced_clusters::learn_from_peers(
             &mut self.record.replaced,
@@ -146,8 +146,8 @@ impl Host {
 
     fn save_record(&mut self, members: &[NodeId]) {
         let addresses = self.addresses.book_of(members.iter().copied(), self.node().id());
-        self.record.findings = self.main.group.comparer().alarm().stored().clone();
-        self.record.follow(self.main.node(), self.main.incarnation(), addresses);
+        self.record.findings = self.groups.main.group.comparer().alarm().stored().clone();
+        self.record.follow(self.groups.main.node(), self.groups.main.incarnation(), addresses);
 
         if self.record != self.saved_record {
             self.saved_record = self.record.clone();
@@ -158,17 +158,17 @@ impl Host {
     /// Returns the newest application version that all `members` have, if each knows the rules.
     fn version_with_rules(&self, members: &[NodeId]) -> Option<u32> {
         let mut others = members.iter().filter(|member| **member != self.node().id());
-        others.try_fold(self.main.group.version(), |version, member| {
+        others.try_fold(self.groups.main.group.version(), |version, member| {
             Some(version.min(self.resources.peers.version_with_rules(*member)?))
         })
     }
 
     /// Lets the leader adopt the rules, once all `members` are known to run a release that has them.
     fn offer_rules(&mut self, members: &[NodeId]) {
-        let has_rules = self.main.group.has_rules();
+        let has_rules = self.groups.main.group.has_rules();
         if has_rules {
             self.resources.disk.allow_upgrade();
-            if let Some(groups) = &mut self.named {
+            if let Some(groups) = self.groups.named_mut() {
                 groups.on_hosts_have_rules();
             }
         }
@@ -185,7 +185,7 @@ impl Host {
         let is_supported =
             !has_rules && !members.is_empty() && self.version_with_rules(members).is_some();
         let terms = self.record.founding.or(is_supported.then_some(Adoption::EXISTING));
-        self.main.group.offer_rules(terms);
+        self.groups.main.group.offer_rules(terms);
     }
 
     fn new_greeting(&self, members: &[NodeId], limits: LinkLimits) -> Greeting {
@@ -211,7 +211,7 @@ impl Host {
             is_disk_low: self.resources.disk.is_low(),
             damage: self.repair.damage(&self.record),
             replaced: self.record.replaced.clone(),
-            schema: self.main.group.stated_schema(),
+            schema: self.groups.main.group.stated_schema(),
             limits,
             handle_of: None,
             timeouts: self.configured.current(self.record.timeouts),
@@ -229,25 +229,24 @@ impl Host {
     /// On the leader, proposes the members' addresses if the replicated book differs from them.
     fn replicate_addresses(&mut self, now: Instant) {
         let replicated = self.addresses.replicated();
-        let main = &mut self.main;
-        if !self.proposals.take_addresses_due(now, main.node(), &self.record, replicated) {
+        let node = self.groups.main.node();
+        if !self.proposals.take_addresses_due(now, node, &self.record, replicated) {
             return;
         }
 
         // The raise precedes the first book in the log, so only a new cluster has no book.
         let is_new = replicated.is_empty();
-        let groups = self.named.as_deref();
-        if !is_new || self.proposals.propose_initial_version(now, main, groups) {
+        if !is_new || self.proposals.propose_initial_version(now, &mut self.groups) {
             self.proposals.propose_addresses(
                 now,
-                main.group.as_mut(),
+                self.groups.main.group.as_mut(),
                 self.record.addresses.clone(),
             );
         }
     }
 
     fn advance_bootstrap(&mut self, now: Instant) -> Result<()> {
-        if !self.main.is_blank() {
+        if !self.groups.main.is_blank() {
             self.bootstrap = None;
         }
         let Some(pending) = &mut self.bootstrap else { return Ok(()) };
@@ -303,7 +302,7 @@ impl Host {
     pub(super) fn on_init(&mut self, now: Instant) -> CommandReply {
         let me = self.node().id();
         let peers = &self.resources.peers;
-        let is_new = self.main.is_blank() && !self.is_repairing() && !self.has_ended();
+        let is_new = self.groups.main.is_blank() && !self.is_repairing() && !self.has_ended();
         let decision = match &mut self.bootstrap {
             Some(pending) if is_new => Some(pending.decide(now, peers, true)),
             _ => None,
@@ -342,7 +341,7 @@ impl Host {
         let version = self.version_with_rules(&arguments.configuration.members());
         self.proposals.on_bootstrapped();
 
-        if self.main.bootstrap(now, arguments).map_err(failed)? {
+        if self.groups.main.bootstrap(now, arguments).map_err(failed)? {
             self.record.replicates_addresses = true;
             self.record.founding =
                 version.map(|version| founding(version, is_restored, self.raises_restored));
@@ -356,7 +355,7 @@ impl Host {
 
     /// Explains once why a node with a member's id gets no data.
     fn warn_if_replaced(&mut self, now: Instant) {
-        let replaces_itself = self.may_enter && self.main.is_blank();
+        let replaces_itself = self.may_enter && self.groups.main.is_blank();
         if !self.has_warned_of_disk
             && !self.is_repairing()
             && !replaces_itself

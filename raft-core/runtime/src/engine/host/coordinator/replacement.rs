@@ -80,7 +80,7 @@ impl Host {
         self.repair.on_stand_in_started(damage, &mut self.record, &mut self.resources.outbox);
         self.bootstrap = None;
         self.entry_repair.clear();
-        self.main.report_damage();
+        self.groups.main.report_damage();
     }
 
     /// Handles the notice of the `roles` that the member `from` knows for this node.
@@ -114,7 +114,7 @@ impl Host {
             return;
         }
 
-        match self.repair.take_step(now, &mut self.main, &self.record, disk) {
+        match self.repair.take_step(now, &mut self.groups.main, &self.record, disk) {
             Ok(Some(work)) => outbox.run(work),
             Ok(None) => {}
             Err(error) => {
@@ -136,16 +136,13 @@ impl Host {
         assert!(self.has_ended(), "only an ended node is replaced");
         assert!(!self.resources.outbox.has_work_in_flight(), "no work of the old node is left");
 
-        self.main.group = group;
+        self.groups.start_over(group);
         self.phase = Phase::Running;
         self.failure = None;
         self.needs_refresh = true;
         self.saved_record = HostRecord::default();
-        if let Some(groups) = &mut self.named {
-            groups.start_over();
-        }
 
-        match self.resources.disk.reopen(now, self.main.id) {
+        match self.resources.disk.reopen(now, self.groups.main.id) {
             Some(damage) => self.begin_waiting(&damage),
             None => self.begin_rebuilding(),
         }
@@ -156,7 +153,11 @@ impl Host {
         // The damaged disk may have been removed while it joined.
         self.resumes_join |= self.record.is_joining && self.record.added_disk.is_some();
 
-        self.main.report_steps(Instant(0));
-        self.repair.on_set_aside(&self.record, self.named.is_some(), &mut self.resources.outbox);
+        self.groups.main.report_steps(Instant(0));
+        self.repair.on_set_aside(
+            &self.record,
+            self.groups.named().is_some(),
+            &mut self.resources.outbox,
+        );
     }
 }

@@ -22,7 +22,7 @@ use crate::{
                 greeting::Greeter, raft_messages::Messages,
             },
             disk::Disk,
-            groups::Groups,
+            groups::{Groups, NamedGroups},
             lifecycle::{
                 bootstrap::PendingBootstrap, configured_settings::Configured,
                 host_record::HostRecord, join_check::JoinCheck, leader_proposals::Proposals,
@@ -177,8 +177,7 @@ impl Host {
         let stored_addresses = saved_record.addresses.clone();
         let resumes_join = saved_record.is_joining && record.is_joining && !own.joins_automatically;
         let mut host = Self {
-            main: HostedReplica::new(group, Instant(0), own.observer),
-            named: None,
+            groups: Groups::new(HostedReplica::new(group, Instant(0), own.observer)),
             resources: Resources {
                 peers: Default::default(),
                 messages: Messages::new(own.options.level),
@@ -215,10 +214,10 @@ impl Host {
         match damage {
             Some(damage) if host.can_repair() => host.begin_waiting(&damage),
             Some(damage) => return Err(Error::Store(damage)),
-            None => host.main.report_steps(Instant(0)),
+            None => host.groups.main.report_steps(Instant(0)),
         }
 
-        let has_joined = !host.main.is_blank() && !host.record.is_joining;
+        let has_joined = !host.groups.main.is_blank() && !host.record.is_joining;
         if own.start == Start::Join && !own.joins_automatically && has_joined && !host.is_held() {
             let line =
                 "this node has data, so it uses the addresses to join only to find its peers";
@@ -240,7 +239,7 @@ impl Host {
     }
 
     /// Makes this a host of named groups.
-    pub(in crate::engine) fn run_groups(&mut self, mut groups: Groups) {
+    pub(in crate::engine) fn run_groups(&mut self, mut groups: NamedGroups) {
         if self.repair.is_stand_in() {
             groups.forget_stored();
         }
@@ -248,7 +247,7 @@ impl Host {
             bootstrap.require_archive(archive_id);
         }
 
-        self.named = Some(Box::new(groups));
+        self.groups.add_named(groups);
     }
 }
 

@@ -4,7 +4,7 @@ use raft_core::Role;
 
 use super::{Groups, catalogue_reports::Survey};
 use crate::{
-    engine::{catalogue::Change, group::Group},
+    engine::{catalogue::Change, group::Group, host::connections::peers::Peers},
     replicated::HOSTS_VERSION,
     request::command::{CatalogueCommand, CommandReply},
     store::group_id,
@@ -42,8 +42,10 @@ pub(in crate::engine::host) fn is_missing(main: &mut dyn Group, has_address_book
 pub(in crate::engine::host) fn on_command(
     command: &CatalogueCommand,
     groups: &mut Groups,
-    survey: &Survey<'_>,
+    peers: &Peers,
 ) -> CommandReply {
+    let Groups { main, named: Some(groups) } = groups else { return CommandReply::NoCatalogue };
+    let survey = Survey { node: main.node(), peers };
     let node = survey.node;
     let is_current = node.term_at(node.applied()) == Some(node.term());
     if node.role() != Role::Leader || !is_current {

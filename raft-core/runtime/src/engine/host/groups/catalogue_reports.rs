@@ -8,7 +8,7 @@ use crate::{
     GroupInfo, GroupPhase,
     engine::{
         catalogue::{Catalogue, Holder, Phase, Row},
-        host::{Groups, connections::peers::Peers},
+        host::{NamedGroups, connections::peers::Peers},
     },
     request::command::{CatalogueCommand, CommandReply},
 };
@@ -21,9 +21,7 @@ const ITEM_BYTES: usize = 16;
 const NAMES_MAX: usize = 5;
 
 /// Lists the first few `names` for a message.
-pub(in crate::engine::host) fn list_names<'a>(
-    names: impl ExactSizeIterator<Item = &'a str>,
-) -> String {
+pub(super) fn list_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
     let others = names.len().saturating_sub(NAMES_MAX);
     let first: Vec<_> = names.take(NAMES_MAX).map(|name| format!("`{name}`")).collect();
     match others {
@@ -33,17 +31,17 @@ pub(in crate::engine::host) fn list_names<'a>(
 }
 
 /// Combines the catalogue with the hosts' membership and their connections.
-pub(in crate::engine::host) struct Survey<'a> {
+pub(super) struct Survey<'a> {
     /// This host's node in the group of all hosts.
-    pub(in crate::engine::host) node: &'a Node,
-    pub(in crate::engine::host) peers: &'a Peers,
+    pub(super) node: &'a Node,
+    pub(super) peers: &'a Peers,
 }
 
 impl Survey<'_> {
     /// Returns why the catalogue may still lack groups that `command` concerns.
-    pub(in crate::engine::host) fn why_incomplete(
+    pub(super) fn why_incomplete(
         &self,
-        groups: &Groups,
+        groups: &NamedGroups,
         command: &CatalogueCommand,
     ) -> Option<String> {
         let mut hosts = self.node.configuration_in_force_ref().members();
@@ -56,11 +54,7 @@ impl Survey<'_> {
         Some(format!("{host} has not registered its replicas; start that host or remove it"))
     }
 
-    pub(in crate::engine::host) fn page(
-        &self,
-        catalogue: &Catalogue,
-        after: Option<GroupId>,
-    ) -> CommandReply {
+    pub(super) fn page(&self, catalogue: &Catalogue, after: Option<GroupId>) -> CommandReply {
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut groups = Vec::new();
         let mut bytes = 0;
@@ -75,7 +69,7 @@ impl Survey<'_> {
         CommandReply::Groups(groups, None)
     }
 
-    pub(in crate::engine::host) fn describe(&self, row: &Row) -> GroupInfo {
+    pub(super) fn describe(&self, row: &Row) -> GroupInfo {
         let members = |is_voter| {
             let seats = row.members.iter().filter(|(_, seat)| seat.is_voter == is_voter);
             seats.map(|(host, _)| *host).collect()
@@ -140,11 +134,7 @@ impl Survey<'_> {
     }
 
     /// Returns why the removal of `host` from the cluster would harm its groups.
-    pub(in crate::engine::host) fn objection(
-        &self,
-        catalogue: &Catalogue,
-        host: NodeId,
-    ) -> Option<String> {
+    pub(super) fn objection(&self, catalogue: &Catalogue, host: NodeId) -> Option<String> {
         let hosts = self.node.configuration_in_force_ref();
         // A host that runs with another disk has already lost its replicas.
         if !hosts.is_member(host) || self.running_disk_is_listed(host) == Some(false) {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use raft_core::GroupId;
 
-use super::{Groups, Io, member::Member};
-use crate::engine::{host::replica::HostedReplica, metrics::Metric, settings::Checks};
+use super::{Io, NamedGroups, member::Member};
+use crate::engine::{metrics::Metric, settings::Checks};
 
 pub(super) struct Comparisons {
     pub(super) checks: Checks,
@@ -40,15 +40,7 @@ impl Member {
     }
 }
 
-impl Groups {
-    /// Returns a running replica, and arranges for its turn. This does not wake an idle replica.
-    pub(in crate::engine::host) fn touch_replica(
-        &mut self,
-        id: GroupId,
-    ) -> Option<&mut HostedReplica> {
-        Some(&mut self.table.touch_member(id)?.replica)
-    }
-
+impl NamedGroups {
     pub(in crate::engine::host) fn comparison_metrics(&self) -> [Metric; 2] {
         let differing = &self.shared.comparisons.differing;
         let members = differing.iter().filter_map(|id| self.table.member(*id));

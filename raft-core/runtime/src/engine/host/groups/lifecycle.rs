@@ -23,7 +23,7 @@ use crate::{
         catalogue::Change,
         client::ReplicaNews,
         group::{Conflict, FinalStateJob, Group},
-        host::{lifecycle::leadership_events::LeadershipEvents, saves::Saved},
+        host::lifecycle::leadership_events::LeadershipEvents,
     },
     request::{
         call::{Reply, complete},
@@ -109,6 +109,13 @@ impl Entry {
 
     pub(super) fn name(&self) -> &str {
         &self.config.name
+    }
+
+    pub(super) fn member(&self) -> Option<&Member> {
+        match &self.stage {
+            Stage::Running(member) => Some(member),
+            _ => None,
+        }
     }
 
     pub(super) fn member_mut(&mut self) -> Option<&mut Member> {
@@ -422,17 +429,6 @@ impl Table {
                     self.on_finished(id);
                 }
             }
-        }
-    }
-
-    pub(super) fn on_saved(&mut self, saved: Saved, io: &Io<'_>) {
-        for (id, batch) in saved.batches {
-            if let Some(member) = self.on_finished(id) {
-                member.replica.on_saved(io.now, batch);
-            }
-        }
-        for id in saved.owners {
-            self.on_finished(id);
         }
     }
 

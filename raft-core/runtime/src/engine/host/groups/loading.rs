@@ -53,7 +53,7 @@ impl Table {
             self.to_load.extend(mem::take(&mut self.to_load_later));
         }
 
-        while !io.is_stand_in && self.loading + LOAD_GROUPS_MAX <= LOADING_MAX {
+        while !io.host.is_stand_in && self.loading + LOAD_GROUPS_MAX <= LOADING_MAX {
             let mut groups = Vec::new();
             while groups.len() < LOAD_GROUPS_MAX
                 && let Some(id) = self.to_load.pop_front()

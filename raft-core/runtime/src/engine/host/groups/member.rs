@@ -72,6 +72,7 @@ impl Member {
     ) -> Self {
         let id = group.node().origin().group;
         group.set_checks(io.shared.comparisons.checks);
+        group.set_out_of_space(io.disk.is_low());
 
         let observer = io.shared.observers.as_ref().map(|create| create(&config.name));
         if observer.is_some() {
@@ -117,7 +118,6 @@ impl Member {
     /// Handles the timers and the outputs. Each job that it starts is counted in `in_flight`.
     pub(super) fn turn(&mut self, io: &mut Io<'_>, in_flight: &mut usize) -> Result<()> {
         let now = self.replica.clock(io.now);
-        self.replica.group.set_out_of_space(io.disk.is_low());
         self.share_retention(io.shared.open_count.saturating_sub(1));
         let existing = io.shared.hosts_have_rules.then_some(Adoption::EXISTING);
         self.replica.group.offer_rules(self.founding.or(existing));

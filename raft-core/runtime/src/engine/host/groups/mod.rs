@@ -1,8 +1,10 @@
-//! The named groups of a host.
+//! The groups of a host. Only `all` and `dispatch` concern the main group; the other modules have the
+//! stages, the idling and the catalogue that a named group needs in addition.
 //!
 //! | module | job |
 //! |---|---|
-//! | `table`, `lifecycle` | all replicas, from their opening to their deletion |
+//! | `all`, `dispatch` | the table of all groups, and the entry points for the host |
+//! | `table`, `lifecycle` | the named replicas, from their opening to their deletion |
 //! | `dormant`, `loading`, `restart` | starting a replica, and starting it again during a repair |
 //! | `member` | one running replica |
 //! | `record` | the engine's durable data about a replica |
@@ -19,17 +21,17 @@
 //! | `crowding` | sending and expecting fewer heartbeats while many groups are awake |
 //! | `comparison` | the host's part in comparing the replicas of a group |
 //! | `log` | reading the shared log, and removing files |
-//! | `frames` | the entry points for the host |
 //!
-//! A turn visits only the replicas that have an event or an expired timer.
+//! A turn visits only the named replicas that have an event or an expired timer.
 
+mod all;
 pub(super) mod catalogue_commands;
-pub(super) mod catalogue_reports;
+mod catalogue_reports;
 mod comparison;
 mod crowding;
+mod dispatch;
 mod dormant;
 mod entrance;
-mod frames;
 mod idle;
 mod joining;
 mod learners;
@@ -60,6 +62,11 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 pub(crate) use self::dormant::NewReplica;
+pub(super) use self::{
+    all::Groups,
+    dispatch::{Dispatch, HostState, HostTask},
+    log::NamedDone,
+};
 use self::{
     comparison::Comparisons,
     liveness::Liveness,
@@ -70,10 +77,6 @@ use self::{
     table::Table,
     timekeeping::Timekeeping,
     wakes::Wakes,
-};
-pub(super) use self::{
-    frames::{Dispatch, HostState, HostTask},
-    log::NamedDone,
 };
 #[cfg(feature = "io")]
 pub(crate) use self::{
@@ -97,7 +100,6 @@ use crate::{
         GroupObservers, Level, ServerSettings, Settings,
         catalogue::{Catalogue, Change, SharedCatalogue},
         client::{ReplicaNews, ReplicaRequest},
-        group::Group,
         network::{
             Network,
             routed::{GroupSignal, Signal},
@@ -117,7 +119,7 @@ const TAIL_ROOM_BYTES: u64 = 1 << 20;
 /// The number of entries that a replica may keep in memory by default, however small its messages are.
 const TAIL_ENTRIES_MIN: u64 = 4_096;
 
-pub(in crate::engine) struct Groups {
+pub(in crate::engine) struct NamedGroups {
     table: Table,
     shared: Shared,
 }
@@ -164,12 +166,7 @@ struct Io<'a> {
     /// This host's node in the group of all hosts, and its incarnation.
     hosts: &'a Node,
     incarnation: Incarnation,
-    /// Whether the data directory is corrupt, and has not been replaced by an empty one yet.
-    is_stand_in: bool,
-    is_repairing: bool,
-    awaits_addition: bool,
-    /// Whether the cluster is known to have had a catalogue since its bootstrap or recovery.
-    began_with_catalogue: bool,
+    host: HostState,
     network: &'a mut Network,
     peers: &'a Peers,
     messages: &'a mut Messages,
@@ -223,7 +220,7 @@ impl Io<'_> {
         if liveness.take_pulse(self.now, options.heartbeat_ns) {
             liveness.forget_unused(|node| peers.greeting(node).is_some());
             // A stand-in ignores all offers, so it would keep the groups of other hosts awake.
-            if !self.is_stand_in {
+            if !self.host.is_stand_in {
                 let pulse = if has_many_awake { Signal::CrowdedPulse } else { Signal::Pulse };
                 peers.connected().for_each(|(node, _)| self.send_signal(node, &pulse));
             }
@@ -257,7 +254,7 @@ fn options_for_many_groups(mut options: Options, frame_bytes_max: u32) -> Option
     options
 }
 
-impl Groups {
+impl NamedGroups {
     pub(in crate::engine) fn new(
         settings: &Settings,
         server: &ServerSettings,
@@ -316,19 +313,18 @@ impl Groups {
         self.table.delete(name, reply, self.shared.registrar.mode);
     }
 
-    /// Returns the running replicas whose ids are at least `first`, in ascending order.
-    pub(super) fn replicas_from(&self, first: GroupId) -> impl Iterator<Item = &dyn Group> {
-        let ids = self.table.entries.range(first..).map(|(id, _)| *id);
-        ids.filter_map(|id| Some(self.table.member(id)?.replica.group.as_ref()))
-    }
-
     /// Calls `read` if this host has applied the start of the catalogue.
     pub(super) fn read_catalogue<T>(&self, read: impl FnOnce(&Catalogue) -> T) -> Option<T> {
         let registrar = &self.shared.registrar;
         registrar.has_catalogue().then(|| registrar.read(read))
     }
 
-    pub(super) fn submit(&mut self, id: GroupId, change: Change) {
+    /// Returns whether the catalogue is known to list all replicas of this host, which has the id `me`.
+    pub(super) fn has_registered(&self, me: NodeId) -> bool {
+        self.shared.registrar.knows_rows_of(me)
+    }
+
+    fn submit(&mut self, id: GroupId, change: Change) {
         self.shared.registrar.submit(id, change);
     }
 
@@ -407,7 +403,7 @@ impl Groups {
         self.table.stored.iter().filter_map(final_record).collect()
     }
 
-    pub(super) fn deadline(&self) -> Option<Instant> {
+    fn deadline(&self) -> Option<Instant> {
         let Shared { liveness, wakes, timekeeping, .. } = &self.shared;
         earliest([
             self.table.deadline(),

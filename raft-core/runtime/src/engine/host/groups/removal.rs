@@ -10,7 +10,7 @@ impl Io<'_> {
     pub(super) fn is_removed_from_hosts(&self) -> bool {
         // A repair removes the host for a moment. A joining host may see its predecessor's removal, or
         // a new leader may discard its uncommitted addition. In each case the host asks for its role.
-        if self.is_repairing || self.awaits_addition {
+        if self.host.is_repairing || self.host.awaits_addition {
             return false;
         }
 

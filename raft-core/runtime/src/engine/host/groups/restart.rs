@@ -9,7 +9,7 @@ use raft_core::GroupId;
 use rand::RngExt;
 
 use super::{
-    Groups,
+    NamedGroups,
     dormant::{Dormant, Started},
     lifecycle::{Entry, Stage},
     liveness::Liveness,
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{Error, Result, engine::client::ReplicaNews};
 
-impl Groups {
+impl NamedGroups {
     /// Keeps a replica that has been loaded after the end of the host, which a repair may follow.
     pub(super) fn on_started_late(&mut self, id: GroupId, started: Result<Started>) {
         let Some(entry) = self.table.entries.get_mut(&id) else { return };
@@ -33,7 +33,7 @@ impl Groups {
     }
 
     /// Forgets the data of all replicas. The host must have ended, and must have no work in flight.
-    pub(in crate::engine::host) fn start_over(&mut self) {
+    pub(super) fn start_over(&mut self) {
         let shared = &mut self.shared;
         shared.registrar.start_over();
         shared.clearing = Clearing::default();

@@ -27,7 +27,7 @@ impl Io<'_> {
     /// it passes configurations that lack it.
     fn belongs_to_hosts(&self) -> bool {
         let has_data = !self.hosts.configuration_in_force_ref().is_blank();
-        !self.shared.is_removed && (has_data || self.is_repairing || self.awaits_addition)
+        !self.shared.is_removed && (has_data || self.host.is_repairing || self.host.awaits_addition)
     }
 
     /// Returns whether the deletion of the replica `id` needs the catalogue for its next step.

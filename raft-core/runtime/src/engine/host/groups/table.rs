@@ -7,13 +7,7 @@ use std::{
 
 use raft_core::{GroupId, Incarnation, Instant, Role};
 
-use super::{
-    Io,
-    lifecycle::{Entry, Stage},
-    member::Member,
-    record::Stored,
-    registrar::Mode,
-};
+use super::{Io, lifecycle::Entry, member::Member, record::Stored, registrar::Mode};
 use crate::{
     Error, GroupStatus, Result,
     engine::client::{ReplicaNews, ReplicaRequest},
@@ -23,7 +17,7 @@ use crate::{
 };
 
 /// The most replicas that transfer leadership at the same time.
-const TRANSFERS_MAX: usize = 256;
+pub(super) const TRANSFERS_MAX: usize = 256;
 /// The most calls that may wait for the groups that are to be opened.
 const WAITING_CALLERS_MAX: usize = 64;
 /// The time limit for finding successors before a shutdown, in maximum election timeouts.
@@ -144,10 +138,7 @@ impl Table {
     }
 
     pub(super) fn member(&self, id: GroupId) -> Option<&Member> {
-        match &self.entries.get(&id)?.stage {
-            Stage::Running(member) => Some(member),
-            _ => None,
-        }
+        self.entries.get(&id)?.member()
     }
 
     pub(super) fn list(&self) -> Vec<GroupStatus> {
@@ -249,18 +240,18 @@ impl Table {
         let outcome = entry.advance(id, &mut self.stored, io);
 
         let has_failed = outcome.as_ref().is_some_and(Result::is_err);
-        if has_failed || entry.member_mut().is_some_and(|member| member.is_faulty()) {
+        if has_failed || entry.member().is_some_and(Member::is_faulty) {
             self.faulty.entry(id).or_insert_with(|| entry.name().into());
         } else {
             self.faulty.remove(&id);
         }
-        if entry.member_mut().is_some_and(|member| member.is_behind()) {
+        if entry.member().is_some_and(Member::is_behind) {
             self.behind.insert(id);
         } else {
             self.behind.remove(&id);
         }
 
-        let deadline = entry.member_mut().and_then(|member| member.deadline(io));
+        let deadline = entry.member().and_then(|member| member.deadline(io));
         let must_move_timer = match (entry.timer, deadline) {
             // A timer that fires too early is harmless, so ordinary traffic rarely moves it.
             (Some(timer), Some(deadline)) => deadline < timer,
@@ -300,21 +291,6 @@ impl Table {
             self.update_wanted(id, io.shared.registrar.row(id).as_ref(), io);
         }
         entry.finish(&Ok(()));
-    }
-
-    /// Transfers the leadership of some groups to hosts whose disks have room.
-    pub(super) fn hand_over(&mut self, io: &mut Io<'_>) {
-        let has_successor = |id: &GroupId| {
-            self.member(*id).is_some_and(|member| !member.replica.successors(io.peers).is_empty())
-        };
-        let ids = self.entries.keys().copied();
-        let leaders: Vec<_> = ids.filter(has_successor).take(TRANSFERS_MAX).collect();
-
-        for id in leaders {
-            let Some(member) = self.touch_member(id) else { continue };
-            member.on_activity(io);
-            member.replica.hand_over(io.now, io.peers);
-        }
     }
 
     /// Closes the next leaders. Returns whether all are closed, or the time for that is over.

@@ -11,7 +11,7 @@ use super::host_record::HostRecord;
 use crate::engine::{
     catalogue::{Batch, Catalogue, Update},
     group::Group,
-    host::{groups::Groups, replica::HostedReplica},
+    host::groups::Groups,
 };
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -90,14 +90,14 @@ impl Proposals {
     pub(in crate::engine::host) fn propose_initial_version(
         &mut self,
         now: Instant,
-        main: &mut HostedReplica,
-        groups: Option<&Groups>,
+        groups: &mut Groups,
     ) -> bool {
-        let Some(groups) = groups else { return true };
+        let Some(named) = groups.named() else { return true };
 
         // The hosts of a restored cluster must first reserve the names of their groups.
-        let must_begin = groups.archive_id().is_none()
-            && groups.read_catalogue(Catalogue::is_complete) != Some(true);
+        let must_begin = named.archive_id().is_none()
+            && named.read_catalogue(Catalogue::is_complete) != Some(true);
+        let main = &mut groups.main;
         let is_proposed = main.raise_initial_version(now)
             && (!must_begin || propose_update(now, main.group.as_mut(), &Update::Begin));
 
@@ -109,12 +109,13 @@ impl Proposals {
     pub(in crate::engine::host) fn propose_batch(
         &mut self,
         now: Instant,
-        main: &mut dyn Group,
-        groups: &Groups,
+        groups: &mut Groups,
         batch: Batch,
     ) {
+        let Some(named) = groups.named() else { return };
+        let latest = named.read_catalogue(|catalogue| catalogue.latest_batch(batch.host));
+        let main = groups.main.group.as_mut();
         let hosts = main.node().configuration_in_force_ref().members();
-        let latest = groups.read_catalogue(|catalogue| catalogue.latest_batch(batch.host));
         let subject = Subject::Batch(batch.host);
 
         if latest.is_some_and(|latest| latest != batch.id)

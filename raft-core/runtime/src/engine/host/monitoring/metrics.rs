@@ -149,7 +149,7 @@ impl Meters {
         let mut metrics: Vec<_> = self.figures(host).into_iter().map(Metric::from).collect();
         metrics.extend(self.cluster_metrics(host));
         metrics.extend(comparison::metrics(host.main.group.as_ref()));
-        if let Some(groups) = host.groups {
+        if let Some(groups) = host.named {
             metrics.extend(groups.comparison_metrics());
         }
         metrics.extend(self.storage_metrics(host));
@@ -309,7 +309,7 @@ impl Meters {
                 counters.excess,
             ),
         ]);
-        if let Some(groups) = host.groups {
+        if let Some(groups) = host.named {
             figures.extend(groups.figures());
         }
         figures

@@ -8,7 +8,7 @@ use crate::{
     engine::{
         host::{
             connections::clients::Clients,
-            groups::Groups,
+            groups::NamedGroups,
             lifecycle::host_record::HostRecord,
             repair::{
                 corrupt_entries::EntryRepair,
@@ -36,7 +36,7 @@ const CORRUPT_RECORDS_MAX: usize = 4;
 pub(in crate::engine::host) struct Report<'a> {
     pub(in crate::engine::host) now: Instant,
     pub(in crate::engine::host) main: &'a HostedReplica,
-    pub(in crate::engine::host) groups: Option<&'a Groups>,
+    pub(in crate::engine::host) named: Option<&'a NamedGroups>,
     pub(in crate::engine::host) resources: &'a Resources,
     pub(in crate::engine::host) clients: &'a Clients,
     pub(in crate::engine::host) repair: &'a Repair,
@@ -52,7 +52,7 @@ impl Report<'_> {
         if self.repair.is_stand_in() || self.repair.has_next_step() || self.awaits_entries() {
             return Health::Damaged;
         }
-        if self.record.repair.is_some() || self.groups.is_some_and(Groups::has_lost_replicas) {
+        if self.record.repair.is_some() || self.named.is_some_and(NamedGroups::has_lost_replicas) {
             return Health::Repairing;
         }
         if self.is_held || self.is_other_disk_member() {
@@ -68,8 +68,8 @@ impl Report<'_> {
             _ if !self.has_leader() => Health::NoLeader,
             health @ (Health::NoLeader | Health::CatchingUp) => health,
             _ if self.record.is_joining || self.record.is_returning => Health::CatchingUp,
-            _ if self.groups.is_some_and(Groups::is_catching_up) => Health::CatchingUp,
-            _ if self.groups.is_some_and(Groups::has_faulty_replicas) => Health::Degraded,
+            _ if self.named.is_some_and(NamedGroups::is_catching_up) => Health::CatchingUp,
+            _ if self.named.is_some_and(NamedGroups::has_faulty_replicas) => Health::Degraded,
             _ if self.entry_repair.corrupt().any(|corrupt| is_named(corrupt.group)) => {
                 Health::Degraded
             }
@@ -130,9 +130,9 @@ impl Report<'_> {
         let corrupt = self.entry_repair.corrupt().take(CORRUPT_RECORDS_MAX);
         lines.extend(corrupt.map(|corrupt| format!("{me}: {corrupt}")));
         lines.extend(
-            self.groups
+            self.named
                 .into_iter()
-                .flat_map(Groups::problems)
+                .flat_map(NamedGroups::problems)
                 .map(|problem| format!("{me}: {problem}")),
         );
 

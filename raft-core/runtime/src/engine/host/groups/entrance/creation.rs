@@ -145,7 +145,7 @@ impl Io<'_> {
             predates(catalogue.replicas_on(self.hosts.id()), self.incarnation)
         };
         self.shared.is_repaired
-            && !self.began_with_catalogue
+            && !self.host.began_with_catalogue
             && !self.shared.registrar.read(has_registered_earlier)
     }
 }

@@ -1,8 +1,8 @@
-//! Where a host passes the frames and events of its named groups.
+//! The events of a host's groups that may send, log or start work.
 
 use bytes::BytesMut;
 use raft_core::{
-    AppendResult, Envelope, GroupId, Instant, Message, NodeId,
+    AppendResult, Envelope, GroupId, Input, Message, NodeId,
     client::{
         Answer,
         protocol::{Frame, Operate, Operated},
@@ -11,10 +11,10 @@ use raft_core::{
 };
 
 use super::{
-    Groups, Io,
+    Groups, Io, catalogue_commands,
     log::{Done, NamedDone},
     member::Member,
-    table::Table,
+    table::{TRANSFERS_MAX, Table},
 };
 use crate::{
     engine::{
@@ -22,8 +22,9 @@ use crate::{
         catalogue::Batch,
         group::Caller,
         host::{
-            read_ahead::ReadResult, repair::lost_writes::find_loss, replica::HostedReplica,
-            saves::Saved, services::Services,
+            repair::lost_writes::find_loss,
+            replica::{EntryRequest, HostedReplica},
+            services::Services,
         },
         network::{
             Failure,
@@ -32,6 +33,7 @@ use crate::{
         },
     },
     request::command::{Command, CommandReply},
+    store::is_named,
 };
 
 fn no_route() -> Failure {
@@ -40,165 +42,170 @@ fn no_route() -> Failure {
 
 /// The state of the host that its named groups depend on.
 #[derive(Clone, Copy)]
-pub(in crate::engine::host) struct HostState<'a> {
-    pub(in crate::engine::host) main: &'a HostedReplica,
+pub(in crate::engine::host) struct HostState {
+    pub(in crate::engine::host) has_ended: bool,
+    /// Whether the data directory is corrupt, and has not been replaced by an empty one yet.
     pub(in crate::engine::host) is_stand_in: bool,
     pub(in crate::engine::host) is_repairing: bool,
     pub(in crate::engine::host) awaits_addition: bool,
+    /// Whether the cluster is known to have had a catalogue since its bootstrap or recovery.
     pub(in crate::engine::host) began_with_catalogue: bool,
 }
 
 /// A consequence of a signal that only the host can carry out.
 pub(in crate::engine::host) enum HostTask {
     Propose(Batch),
-    /// A replica lacks the acknowledged entries that the text describes.
-    Repair(String),
+    CheckReminder(Acknowledged),
 }
 
-/// The named groups, with all that they need to handle an event.
+/// The groups of a host, with all that they need to handle an event.
 pub(in crate::engine::host) struct Dispatch<'a> {
-    table: &'a mut Table,
-    io: Io<'a>,
+    groups: &'a mut Groups,
+    host: HostState,
+    services: Services<'a>,
 }
 
-impl Groups {
-    pub(in crate::engine::host) fn dispatch<'a>(
-        &'a mut self,
-        host: HostState<'a>,
+impl<'a> Dispatch<'a> {
+    pub(in crate::engine::host) const fn new(
+        groups: &'a mut Groups,
+        host: HostState,
         services: Services<'a>,
-    ) -> Dispatch<'a> {
-        let Services { now, network, peers, messages, disk, outbox } = services;
+    ) -> Self {
+        Self { groups, host, services }
+    }
+
+    /// Returns the named groups and their surroundings, unless the host has none or has ended.
+    fn named(&mut self) -> Option<(&mut Table, Io<'_>)> {
+        if self.host.has_ended {
+            return None;
+        }
+
+        let named = self.groups.named.as_deref_mut()?;
+        let Services { now, network, peers, messages, disk, outbox } = &mut self.services;
         let io = Io {
-            now,
-            shared: &mut self.shared,
-            hosts: host.main.node(),
-            incarnation: host.main.incarnation(),
-            is_stand_in: host.is_stand_in,
-            is_repairing: host.is_repairing,
-            awaits_addition: host.awaits_addition,
-            began_with_catalogue: host.began_with_catalogue,
+            now: *now,
+            shared: &mut named.shared,
+            hosts: self.groups.main.node(),
+            incarnation: self.groups.main.incarnation(),
+            host: self.host,
             network,
             peers,
             messages,
             disk,
             outbox,
         };
-        Dispatch { table: &mut self.table, io }
+        Some((&mut named.table, io))
     }
 
-    /// Records that a connection with `node` has opened or closed, which can lose or reorder signals.
-    pub(in crate::engine::host) fn on_link_changed(&mut self, node: NodeId) {
-        self.shared.liveness.change_own_epoch(node);
-    }
-
-    /// Tells the snapshot transfers to `node` that their chunks may be lost.
-    pub(in crate::engine::host) fn on_connection_lost(&mut self, now: Instant, node: NodeId) {
-        for member in self.table.entries.values_mut().filter_map(|entry| entry.member_mut()) {
-            member.replica.on_connection_lost(now, node);
+    /// Returns a running replica like [`Groups::touch`], and starts its timers if it is idle.
+    pub(in crate::engine::host) fn wake(&mut self, id: GroupId) -> Option<&mut HostedReplica> {
+        if is_named(id) {
+            let (table, mut io) = self.named()?;
+            table.touch_member(id)?.on_activity(&mut io);
         }
+        self.groups.touch(id)
     }
 
-    /// Handles work that has finished after the end of the host.
-    pub(in crate::engine::host) fn on_done_late(&mut self, done: NamedDone) {
-        if let Done::Started(id, started) = done.0 {
-            self.on_started_late(id, *started);
-        }
-    }
-}
-
-impl Dispatch<'_> {
-    /// Follows the catalogue, and runs the replicas that have work. On the leader of the hosts, returns
-    /// the batch that it is to propose.
-    pub(in crate::engine::host) fn turn(&mut self, has_catalogue: bool) -> Option<Batch> {
-        let Self { table, io } = self;
+    /// Follows the catalogue, and runs the named replicas that have work. On the leader of the hosts,
+    /// returns the batch that it is to propose.
+    pub(in crate::engine::host) fn run_named(&mut self) -> Option<Batch> {
+        let has_catalogue = catalogue_commands::has_begun(self.groups.main.group.as_mut());
+        let (table, mut io) = self.named()?;
         let was_removed = io.shared.is_removed;
         io.shared.is_removed = io.is_removed_from_hosts();
 
         let mut news = io.shared.registrar.catch_up(io.hosts.id(), has_catalogue);
         news.concerns_all |= io.shared.is_removed != was_removed;
-        table.on_catalogue_news(news, io);
+        table.on_catalogue_news(news, &mut io);
 
-        table.turn(io);
+        table.turn(&mut io);
         io.send_batch()
     }
 
-    /// Returns whether the catalogue is known to list all replicas of this host.
-    pub(in crate::engine::host) fn has_registered(&self) -> bool {
-        self.io.shared.registrar.knows_rows_of(self.io.hosts.id())
-    }
-
-    pub(in crate::engine::host) fn on_saved(&mut self, saved: Saved) {
-        self.table.on_saved(saved, &self.io);
-    }
-
-    pub(in crate::engine::host) fn on_read(&mut self, result: ReadResult) {
-        if let Some(member) = self.table.on_finished(result.group) {
-            member.replica.on_read(self.io.now, result);
+    pub(in crate::engine::host) fn on_named_done(&mut self, NamedDone(done): NamedDone) {
+        if let Some((table, mut io)) = self.named() {
+            table.on_done(done, &mut io);
+        } else if let Some(named) = &mut self.groups.named
+            && let Done::Started(id, started) = done
+        {
+            named.on_started_late(id, *started);
         }
     }
 
-    pub(in crate::engine::host) fn on_finished(
-        &mut self,
-        group: GroupId,
-        result: Box<dyn std::any::Any + Send>,
-    ) {
-        if let Some(member) = self.table.on_finished(group) {
-            member.replica.on_finished(self.io.now, result);
+    /// Arranges for a new snapshot of the group `id` if the corrupt `file` holds its newest one.
+    pub(in crate::engine::host) fn replace_snapshot(&mut self, id: GroupId, file: SnapshotFile) {
+        let now = self.services.now;
+        let Some(replica) = self.wake(id) else { return };
+        let Some(EntryRequest { leader, index }) = replica.replace_snapshot(now, file) else {
+            return;
+        };
+
+        if !is_named(id) {
+            self.services.notify(leader, &Control::NeedsEntryAfter(index));
+        } else if let Some((_, mut io)) = self.named() {
+            io.signal(leader, id, GroupSignal::NeedsEntryAfter(index));
         }
     }
 
-    pub(in crate::engine::host) fn on_done(&mut self, done: NamedDone) {
-        self.table.on_done(done.0, &mut self.io);
-    }
-
-    pub(in crate::engine::host) fn replace_snapshot(&mut self, group: GroupId, file: SnapshotFile) {
-        let Some(member) = self.table.touch_member(group) else { return };
-        member.on_activity(&mut self.io);
-
-        if let Some(request) = member.replica.replace_snapshot(self.io.now, file) {
-            self.io.signal(request.leader, group, GroupSignal::NeedsEntryAfter(request.index));
-        }
-    }
-
-    pub(in crate::engine::host) fn wake(&mut self, group: GroupId) {
-        if let Some(member) = self.table.touch_member(group) {
-            member.on_activity(&mut self.io);
-        }
-    }
-
+    /// Transfers the leadership of some groups to hosts whose disks have room.
     pub(in crate::engine::host) fn hand_over(&mut self) {
-        self.table.hand_over(&mut self.io);
+        let Services { now, peers, .. } = self.services;
+        let replicas = self.groups.replicas_from(GroupId(0));
+        let leaders = replicas.filter(|replica| !replica.successors(peers).is_empty());
+        let ids: Vec<_> = leaders.take(TRANSFERS_MAX).map(|replica| replica.id).collect();
+
+        for id in ids {
+            if let Some(replica) = self.wake(id) {
+                replica.hand_over(now, peers);
+            }
+        }
     }
 
+    /// Shuts all replicas down, and responds to the callers that still wait.
     pub(in crate::engine::host) fn end(&mut self) {
-        self.table.end(&mut self.io);
+        if let Some((table, mut io)) = self.named() {
+            table.end(&mut io);
+        }
+        self.groups.main.end(&mut self.services);
     }
 
-    /// Passes a Raft message to its replica. Returns `false` if the message is invalid there. One
-    /// for a replica that does not run, or may not accept it yet, counts as valid.
+    /// Passes a Raft message to its replica. Returns `false` if the message is invalid there, or is for a
+    /// named group and this host has ended or has no such groups. A message for a replica that does not
+    /// run, or may not accept it yet, counts as valid.
     pub(in crate::engine::host) fn on_message(&mut self, envelope: Envelope) -> bool {
-        let Self { table, io } = self;
+        if !is_named(envelope.group) {
+            return self.groups.main.step(self.services.now, Input::Receive(Box::new(envelope)));
+        }
+        let Some((table, mut io)) = self.named() else { return false };
         let Some(member) = table.touch_member(envelope.group) else { return true };
 
         if may_follow_a_restart(&envelope.message) {
-            member.remind(envelope.from, io);
+            member.remind(envelope.from, &mut io);
         } else if matches!(envelope.message, Message::AppendReply(_)) {
             member.replica.on_acknowledgement(io.now, envelope.from);
         }
 
-        if !member.admits_message(&envelope, io) {
+        if !member.admits_message(&envelope, &mut io) {
             return true;
         }
-        member.on_message(envelope, io)
+        member.on_message(envelope, &mut io)
     }
 
-    /// Describes what the replica lacks of the log that it has acknowledged to `from`, if anything.
+    /// Describes what a replica lacks of the log that it has acknowledged to `from`, if anything.
     pub(in crate::engine::host) fn on_reminder(
         &mut self,
         from: NodeId,
         reminder: Acknowledged,
     ) -> Option<String> {
-        self.table.touch_member(reminder.group)?.on_reminder(from, reminder, &mut self.io)
+        let id = reminder.group;
+        let loss = find_loss(self.groups.touch(id)?.group.as_ref(), from, reminder)?;
+        if !is_named(id) {
+            return Some(loss);
+        }
+
+        let (table, io) = self.named()?;
+        io.outbox.note(Defence::ReplicaRolledBack);
+        Some(format!("in the group `{}`, {loss}", table.member(id)?.config.name))
     }
 
     /// Handles a frame of a snapshot transfer from the host `from`.
@@ -207,12 +214,17 @@ impl Dispatch<'_> {
         from: NodeId,
         mut frame: BytesMut,
     ) -> Result<(), Failure> {
-        let route = Route::take(&mut frame).ok_or_else(no_route)?;
-        let member = self.table.touch_member(route.group).filter(|member| member.admits_data());
-        let Some(member) = member else { return Ok(()) };
+        let now = self.services.now;
+        let mut id = self.groups.main.id;
+        if self.groups.is_routed(&frame) {
+            let Some((table, _)) = self.named() else { return Ok(()) };
+            id = Route::take(&mut frame).ok_or_else(no_route)?.group;
+            if !table.touch_member(id).is_some_and(|member| member.admits_data()) {
+                return Ok(());
+            }
+        }
 
-        member.on_activity(&mut self.io);
-        member.replica.on_chunk(self.io.now, from, frame)
+        self.wake(id).map_or(Ok(()), |replica| replica.on_chunk(now, from, frame))
     }
 
     pub(in crate::engine::host) fn on_signal(
@@ -220,14 +232,14 @@ impl Dispatch<'_> {
         from: NodeId,
         body: &[u8],
     ) -> Option<HostTask> {
-        let Self { table, io } = self;
+        let (table, mut io) = self.named()?;
         let (epoch, signal) = Signal::decode(body)?;
         io.shared.liveness.on_signal(io.now, from, epoch, &mut io.shared.wakes);
 
         match signal {
             Signal::Pulse => io.shared.liveness.set_crowded(from, false),
             Signal::CrowdedPulse => io.shared.liveness.set_crowded(from, true),
-            Signal::Group(id, signal) => return table.on_signal(from, epoch, id, signal, io),
+            Signal::Group(id, signal) => return table.on_signal(from, epoch, id, signal, &mut io),
             Signal::Batch(bytes) => {
                 let batch: Batch = postcard::from_bytes(&bytes).ok()?;
                 return (batch.host == from).then_some(HostTask::Propose(batch));
@@ -236,21 +248,22 @@ impl Dispatch<'_> {
         None
     }
 
-    /// Handles a request from a client or, without a connection, from this process.
-    pub(in crate::engine::host) fn on_request(
+    /// Handles a request for a named group from a client or, without a connection, from this process.
+    pub(in crate::engine::host) fn on_routed_request(
         &mut self,
         connection: Option<ConnectionId>,
         mut frame: BytesMut,
     ) -> Result<(), Failure> {
+        let Some((table, mut io)) = self.named() else { return Ok(()) };
         let Route { group, channel } = Route::take(&mut frame).ok_or_else(no_route)?;
         let caller = Caller::Routed(connection, channel);
 
-        let response = match self.table.touch_member(group) {
-            Some(member) => member.on_request(caller, frame, &mut self.io)?,
-            None => decline(self.io.hosts.id(), frame),
+        let response = match table.touch_member(group) {
+            Some(member) => member.on_request(caller, frame, &mut io)?,
+            None => decline(io.hosts.id(), frame),
         };
         if let Some(response) = response {
-            self.io.services().respond(group, caller, response);
+            self.services.respond(group, caller, response);
         }
         Ok(())
     }
@@ -308,12 +321,6 @@ fn decline(me: NodeId, frame: BytesMut) -> Option<Vec<u8>> {
 }
 
 impl Member {
-    fn on_reminder(&self, from: NodeId, reminder: Acknowledged, io: &mut Io<'_>) -> Option<String> {
-        let loss = find_loss(self.replica.group.as_ref(), from, reminder)?;
-        io.outbox.note(Defence::ReplicaRolledBack);
-        Some(format!("in the group `{}`, {loss}", self.config.name))
-    }
-
     /// Handles a request, and returns the response if there is one immediately. Monitoring does not
     /// wake a group.
     fn on_request(
@@ -379,9 +386,7 @@ impl Table {
             GroupSignal::Invitation(invitation, schema) => {
                 member.on_invitation(from, invitation, &schema, io)
             }
-            GroupSignal::Acknowledged(reminder) => {
-                return member.on_reminder(from, reminder, io).map(HostTask::Repair);
-            }
+            GroupSignal::Acknowledged(reminder) => return Some(HostTask::CheckReminder(reminder)),
             GroupSignal::ConfiguredSince(version, _) => {
                 member.configured_since = member.configured_since.max(version);
             }
