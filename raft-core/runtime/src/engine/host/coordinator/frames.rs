@@ -314,10 +314,10 @@ impl Host {
     fn on_signal(&mut self, now: Instant, network: &mut Network, from: NodeId, body: &[u8]) {
         match self.dispatch(now, network).on_signal(from, body) {
             Some(HostTask::Propose(batch)) => {
-                self.proposals.propose_batch(now, &mut self.groups, batch)
+                self.proposals.propose_batch(now, &mut self.groups, batch);
             }
             Some(HostTask::CheckReminder(reminder)) => {
-                self.on_reminder(now, network, from, reminder)
+                self.on_reminder(now, network, from, reminder);
             }
             None => {}
         }

@@ -1,4 +1,4 @@
-//! All replicas of named groups on a host, with the queue and the timers that select them for a turn.
+//! The rows of the named groups on a host, with the queue and the timers that select them for a turn.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
