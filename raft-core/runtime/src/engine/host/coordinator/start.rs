@@ -22,7 +22,7 @@ use crate::{
                 greeting::Greeter, raft_messages::Messages,
             },
             disk::Disk,
-            groups::Groups,
+            groups::{Groups, NamedGroups},
             lifecycle::{
                 bootstrap::PendingBootstrap, configured_settings::Configured,
                 host_record::HostRecord, join_check::JoinCheck, leader_proposals::Proposals,
@@ -141,11 +141,6 @@ impl Host {
         group.restore_conflict(startup.record.conflict);
         group.set_initial_state(initial);
         group.expect_state(&startup.record.final_state);
-        if let Some(observer) = &mut own.observer
-            && damage.is_none()
-        {
-            group.report_to(Instant(0), observer.as_mut());
-        }
 
         let greeter = Greeter::new(settings.cluster.clone(), random.random());
         let mut host =
@@ -182,8 +177,7 @@ impl Host {
         let stored_addresses = saved_record.addresses.clone();
         let resumes_join = saved_record.is_joining && record.is_joining && !own.joins_automatically;
         let mut host = Self {
-            main: HostedReplica::new(group, Instant(0)),
-            named: None,
+            groups: Groups::new(HostedReplica::new(group, Instant(0), own.observer)),
             resources: Resources {
                 peers: Default::default(),
                 messages: Messages::new(own.options.level),
@@ -209,7 +203,6 @@ impl Host {
             damaged: Default::default(),
             isolation: Default::default(),
             leadership: Default::default(),
-            observer: own.observer,
             meters: Meters::new(own.metrics_prefix),
             web_filter: own.web_filter,
             needs_refresh: true,
@@ -221,10 +214,10 @@ impl Host {
         match damage {
             Some(damage) if host.can_repair() => host.begin_waiting(&damage),
             Some(damage) => return Err(Error::Store(damage)),
-            None => {}
+            None => host.groups.main.report_steps(Instant(0)),
         }
 
-        let has_joined = !host.main.is_blank() && !host.record.is_joining;
+        let has_joined = !host.groups.main.is_blank() && !host.record.is_joining;
         if own.start == Start::Join && !own.joins_automatically && has_joined && !host.is_held() {
             let line =
                 "this node has data, so it uses the addresses to join only to find its peers";
@@ -246,7 +239,7 @@ impl Host {
     }
 
     /// Makes this a host of named groups.
-    pub(in crate::engine) fn run_groups(&mut self, mut groups: Groups) {
+    pub(in crate::engine) fn run_groups(&mut self, mut groups: NamedGroups) {
         if self.repair.is_stand_in() {
             groups.forget_stored();
         }
@@ -254,7 +247,7 @@ impl Host {
             bootstrap.require_archive(archive_id);
         }
 
-        self.named = Some(Box::new(groups));
+        self.groups.add_named(groups);
     }
 }
 
