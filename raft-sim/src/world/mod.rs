@@ -374,11 +374,9 @@ impl<'s> World<'s> {
                 events: self.watch.events,
                 commits: oracles.commits(),
                 terms: oracles.terms(),
-
                 ops,
                 unknown_ops,
                 virtual_ns: self.watch.now,
-
                 checks,
                 marks: oracles.hits().to_vec(),
                 lin: method,

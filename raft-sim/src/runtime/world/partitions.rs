@@ -34,10 +34,12 @@ impl Partitions {
         }
     }
 
-    /// Ends all partitions. Returns the servers that were isolated.
-    pub(super) fn heal(&mut self, net: &mut Net, now: Ns) -> Vec<usize> {
+    pub(super) fn heal(&mut self, net: &mut Net, now: Ns) {
         self.cuts.clear();
         net.heal(now);
+    }
+
+    pub(super) fn take_isolated(&mut self) -> Vec<usize> {
         core::mem::take(&mut self.isolated)
     }
 

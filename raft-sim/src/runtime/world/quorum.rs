@@ -50,7 +50,8 @@ impl<A: Application> World<'_, A> {
         self.begin_event("operator", self.operator());
         self.note(|| "the remaining servers are reconnected".to_owned());
 
-        let mut hosts = self.partitions.heal(&mut self.net, self.watch.now);
+        self.partitions.heal(&mut self.net, self.watch.now);
+        let mut hosts = self.partitions.take_isolated();
         if !self.groups.is_empty() {
             hosts = (0..self.hosts.len()).collect(); // No process has used a named group yet.
         }

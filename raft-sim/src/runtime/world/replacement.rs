@@ -105,8 +105,8 @@ impl Replacement {
     }
 
     /// Returns whether the server `id` has to start on an empty directory again, because it was damaged
-    /// too early and the removal has left it out of `configuration`.
-    pub(super) fn must_start_again(
+    /// too early and the removal has left it out of `configuration`. Forgets the damage once it is decided.
+    pub(super) fn decide_new_start(
         &mut self,
         id: NodeId,
         configuration: &Configuration,

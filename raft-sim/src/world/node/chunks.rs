@@ -277,7 +277,7 @@ impl World<'_> {
         let first = match &message {
             ChunkMessage::Data { offset, .. } => *offset,
             ChunkMessage::Want { offset, .. } => {
-                if self.hosts[n].transfers.resumes_at(*offset) {
+                if self.hosts[n].transfers.on_request(*offset) {
                     self.watch.see(Observation::Met { mark: Point::SnapshotResumed });
                 }
                 *offset

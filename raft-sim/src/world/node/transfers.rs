@@ -202,7 +202,7 @@ impl Transfers {
 
     /// Records that the receiver asks for the chunk at `offset`. Returns whether that resumes a partial
     /// snapshot from an earlier boot.
-    pub(super) fn resumes_at(&mut self, offset: u64) -> bool {
+    pub(super) fn on_request(&mut self, offset: u64) -> bool {
         core::mem::take(&mut self.has_partial) && offset > 0
     }
 

@@ -119,7 +119,7 @@ impl Groups {
         run: &mut Watch,
     ) {
         let Group { name, checkers, .. } = &mut self.all[group_index];
-        let Some(checker) = checkers.get_mut(&generation) else { return };
+        let checker = checkers.get_mut(&generation).expect("a followed replica has a checker");
         checker.watch.now = run.now;
         if let Some((_, replica)) = &mut checker.replicas[host] {
             for step in steps {
@@ -139,7 +139,7 @@ impl Groups {
         let Some(Followed { generation, suspect: None, .. }) = places[host].followed.take() else {
             return;
         };
-        let Some(checker) = checkers.get_mut(&generation) else { return };
+        let checker = checkers.get_mut(&generation).expect("a followed replica has a checker");
         checker.watch.now = run.now;
         if let Some((_, replica)) = &checker.replicas[host] {
             // Only the next boot shows which writes in flight have survived, and checks them.

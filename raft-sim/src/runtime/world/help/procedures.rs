@@ -122,7 +122,7 @@ impl<A: Application> World<'_, A> {
             } else if server.replacement.is_lost() {
                 server.replacement.on_removed();
                 self.push_after(0, Event::Start { host });
-            } else if server.replacement.must_start_again(
+            } else if server.replacement.decide_new_start(
                 server.id,
                 &configuration,
                 server.is_being_repaired,
