@@ -7,7 +7,7 @@
 //! 2. Call [`Engine::poll`] and carry out the actions, until it returns `None`.
 //! 3. Wait for an event, for [`Engine::deadline`], or for the waker given to [`Engine::register`].
 //!
-//! This module is public only for the simulator, and is not part of the stable interface.
+//! This module is public only for the simulator and the tests, and is not part of the stable interface.
 
 mod catalogue;
 mod client;
@@ -56,6 +56,8 @@ pub use self::{
     network::frame::handshake,
     settings::{Entropy, GroupObservers, Observer, ServerSettings, Settings},
 };
+#[cfg(feature = "io")]
+pub use crate::request::virtual_time::VirtualTime;
 pub use crate::request::{
     group::Start,
     identity::{Access, Identity},

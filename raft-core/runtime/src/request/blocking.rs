@@ -236,6 +236,15 @@ pub(crate) fn wait<T>(
                    `Cluster::run` instead";
         return Err(Error::Config(reason.into()));
     }
+    #[cfg(feature = "io")]
+    if let Some(time) = super::virtual_time::VirtualTime::current() {
+        // The erased type keeps the executor from being compiled again for each kind of call.
+        let mut result = Err(Error::Stopped);
+        time.block_on(
+            pin!(async { result = call.await }) as std::pin::Pin<&mut dyn Future<Output = ()>>
+        );
+        return result;
+    }
 
     let signal = Arc::new(Signal::default());
     let waker = Waker::from(Arc::clone(&signal));

@@ -18,6 +18,8 @@ pub(crate) mod port;
 pub(crate) mod retries;
 pub(crate) mod simulated;
 pub(crate) mod status;
+#[cfg(feature = "io")]
+pub(crate) mod virtual_time;
 #[cfg_attr(
     not(feature = "io"),
     expect(dead_code, unreachable_pub, reason = "only sockets need it")

@@ -4,22 +4,32 @@ use std::time::Duration;
 
 use raft_core::Instant;
 
+use crate::engine::VirtualTime;
+
 /// A monotonic clock that starts at 0.
 ///
 /// It keeps running while the host is suspended, because a lease or a session must not outlast its
 /// time in the eyes of other hosts.
 #[derive(Clone, Copy)]
-pub(super) struct Clock {
-    start: Duration,
+pub(super) enum Clock {
+    Real { start: Duration },
+    Virtual { start: tokio::time::Instant },
 }
 
 impl Clock {
     pub(super) fn start() -> Self {
-        Self { start: uptime() }
+        match VirtualTime::current() {
+            None => Self::Real { start: uptime() },
+            Some(time) => Self::Virtual { start: time.now() },
+        }
     }
 
     pub(super) fn now(self) -> Instant {
-        Instant(uptime().saturating_sub(self.start).as_nanos() as u64)
+        let elapsed = match self {
+            Self::Real { start } => uptime().saturating_sub(start),
+            Self::Virtual { start } => start.elapsed(),
+        };
+        Instant(elapsed.as_nanos() as u64)
     }
 }
 

@@ -8,7 +8,7 @@ use tokio::{
     task::JoinHandle,
 };
 
-use crate::{Error, Result, stack::STACK_BYTES};
+use crate::{Error, Result, engine::VirtualTime, stack::STACK_BYTES};
 
 /// The application's runtime, or a runtime on a new thread that ends together with its one task.
 pub(super) struct Executor {
@@ -19,6 +19,10 @@ pub(super) struct Executor {
 
 impl Executor {
     pub(super) fn new(given: Option<Handle>) -> Result<Self> {
+        if let Some(time) = VirtualTime::current() {
+            return Ok(Self { handle: time.executor().clone(), thread: None });
+        }
+
         let Some(handle) = given else { return Self::dedicated("raft") };
         let executor = Self { handle, thread: None };
 

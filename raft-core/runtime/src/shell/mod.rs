@@ -45,7 +45,7 @@ use self::{
 };
 use crate::{
     ClientConfig, Config, DiskMachine, Error, Handle, Identity, OnDisk, Replicated, Result,
-    engine::{Engine, Entropy, ServerSettings, Settings},
+    engine::{Engine, Entropy, ServerSettings, Settings, VirtualTime},
     log_to_stderr_as,
     request::blocking::{Runner, Threads},
     stack::with_large_stack,
@@ -159,7 +159,8 @@ fn launch<H: Send>(
         facade: Facade::new(server.metrics_prefix.clone(), common.settings.cluster.clone(), id),
     };
 
-    let create_engine = || create(common.settings, server, storage, entropy()?);
+    let entropy = entropy()?;
+    let create_engine = || create(common.settings, server, storage, entropy);
     // This decodes the newest snapshot, for which the caller's stack may be too small.
     let (engine, handle) = with_large_stack(create_engine)??;
     tracing::info!(node = id.0, "{id} listens at {bound}");
@@ -229,6 +230,11 @@ fn runner_for(config: &ClientConfig) -> Arc<Runner> {
 }
 
 fn entropy() -> Result<Entropy> {
+    if let Some(time) = VirtualTime::current() {
+        let unix_ms = time.since_1970().as_millis() as u64;
+        return Ok(Entropy { seed: VirtualTime::next_seed(), unix_ms });
+    }
+
     let mut seed = [0; 32];
     let filled = getrandom::fill(&mut seed).map_err(|error| io::Error::other(error.to_string()));
     filled.map_err(|error| Error::io("get random bytes from the system", error))?;

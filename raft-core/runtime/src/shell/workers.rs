@@ -5,13 +5,17 @@ use std::{
     sync::{Arc, Mutex, mpsc},
     task::{Context, Poll},
     thread,
+    time::Duration,
 };
 
-use tokio::sync::mpsc::{Receiver, Sender, channel};
+use tokio::{
+    sync::mpsc::{Receiver, Sender, UnboundedSender, channel, unbounded_channel},
+    time::sleep,
+};
 
 use crate::{
     Error, Result,
-    engine::{Completion, Queue, Work},
+    engine::{Completion, Queue, VirtualTime, Work},
     request::blocking::Runner,
     stack::STACK_BYTES,
     util::lock,
@@ -19,14 +23,23 @@ use crate::{
 
 /// The completions that may wait for the engine. A worker with one more waits too.
 const COMPLETIONS_MAX: usize = 1_024;
+/// The time that each work takes in virtual time.
+const VIRTUAL_WORK_TIME: Duration = Duration::from_millis(1);
+
+/// The work of one queue that has not started.
+enum Inbox {
+    Threads(mpsc::Sender<Work>),
+    /// The inbox of the task that replaces the threads in virtual time.
+    Task(UnboundedSender<Work>),
+}
 
 /// The threads of a server. They end when this value is dropped.
 pub(super) struct Workers {
     // The engine bounds the work that is in flight, and with it these queues.
-    log: mpsc::Sender<Work>,
-    files: mpsc::Sender<Work>,
-    upkeep: mpsc::Sender<Work>,
-    machine: mpsc::Sender<Work>,
+    log: Inbox,
+    files: Inbox,
+    upkeep: Inbox,
+    machine: Inbox,
     completions: Receiver<thread::Result<Completion>>,
 }
 
@@ -51,7 +64,10 @@ impl Workers {
             Queue::Machine(_) => &self.machine,
         };
         // The threads outlive their queues, so this cannot fail.
-        let _ = queue.send(work);
+        match queue {
+            Inbox::Threads(inbox) => drop(inbox.send(work)),
+            Inbox::Task(inbox) => drop(inbox.send(work)),
+        }
     }
 
     /// Returns the result of finished work, which is an error if the work has panicked.
@@ -69,7 +85,11 @@ fn spawn(
     count: usize,
     completions: &Sender<thread::Result<Completion>>,
     runner: &Arc<Runner>,
-) -> Result<mpsc::Sender<Work>> {
+) -> Result<Inbox> {
+    if let Some(time) = VirtualTime::current() {
+        return Ok(spawn_task(&time, completions.clone()));
+    }
+
     let (sender, queue) = mpsc::channel::<Work>();
     let queue = Arc::new(Mutex::new(queue));
 
@@ -90,5 +110,20 @@ fn spawn(
         let spawned = thread::Builder::new().name(name.into()).stack_size(STACK_BYTES).spawn(run);
         spawned.map_err(|error| Error::io(format!("start the thread {name}"), error))?;
     }
-    Ok(sender)
+    Ok(Inbox::Threads(sender))
+}
+
+/// Starts a task that runs the work of one queue in virtual time.
+fn spawn_task(time: &VirtualTime, completions: Sender<thread::Result<Completion>>) -> Inbox {
+    let (sender, mut queue) = unbounded_channel::<Work>();
+    time.executor().spawn(async move {
+        while let Some(work) = queue.recv().await {
+            sleep(VIRTUAL_WORK_TIME).await;
+            let result = catch_unwind(AssertUnwindSafe(|| work.run()));
+            if completions.send(result).await.is_err() {
+                return;
+            }
+        }
+    });
+    Inbox::Task(sender)
 }
