@@ -1,4 +1,6 @@
-//! Tests of the runtime with real threads, sockets and files.
+//! Tests of the runtime with real servers and real files.
+//!
+//! A test runs in virtual time unless it needs threads or sockets; see [`harness::Network`].
 //!
 //! Each type of state machine that a test starts compiles the engine once more, which takes
 //! seconds. Use a type from [`machines`] unless the type itself is the subject of the test.

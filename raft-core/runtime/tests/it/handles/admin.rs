@@ -4,7 +4,7 @@ use raft_runtime::{Call, Config, Error, Health, NodeId};
 
 use super::cluster::Cluster;
 use crate::{
-    harness::{SHORT_TIMEOUT, until},
+    harness::{Network, SHORT_TIMEOUT, block_on, until},
     machines::ledger::{Command, Ledger},
 };
 
@@ -28,7 +28,7 @@ fn a_client_follows_a_cluster_whose_members_are_all_replaced() {
 
 #[test]
 fn a_member_is_found_after_it_has_moved_and_the_others_have_restarted() {
-    let mut cluster = Cluster::ledger(3);
+    let mut cluster = Cluster::start_in(Network::Sockets, 3, raft_runtime::start::<Ledger>);
     let old = cluster.peers();
     cluster.server(1).write(Command::Add(1)).wait().unwrap();
     cluster.await_health(3, Health::Ready);
@@ -131,8 +131,7 @@ fn a_rejected_transfer_is_repeated_briefly() {
 /// Returns the result of `call`, and panics if it arrives within [`SHORT_TIMEOUT`].
 fn wait_for_retried_call(cluster: &Cluster<Ledger>, mut call: Call<()>) -> Result<(), Error> {
     let pause = cluster.server(1).sleep(SHORT_TIMEOUT);
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    runtime.block_on(async {
+    block_on(async {
         tokio::select! {
             biased;
             _ = pause => {}

@@ -16,7 +16,7 @@ use crate::{
 
 /// Backs up a cluster whose groups `a` and `b` have the totals 1 and 2.
 fn back_up_two_groups(path: &Path) {
-    let hosts = Hosts::start(2, with_snapshots);
+    let hosts = Hosts::start_virtual(2, with_snapshots);
     add(&hosts.ledgers("a")[0], 1);
     add(&hosts.ledger(2, GroupConfig::new("b").members([2])), 2);
 
@@ -79,13 +79,24 @@ fn hosts_of_which_only_some_are_restored_create_nothing() {
 }
 
 #[test]
+fn damage_to_an_archive_is_detected() {
+    check_damage_to_an_archive(37);
+}
+
+#[test]
+#[ignore = "damages every byte; .ci/nightly/runtime runs it"]
 fn any_damage_to_an_archive_is_detected() {
+    check_damage_to_an_archive(1);
+}
+
+/// Flips a bit in an archive, and truncates the archive, at every `step`-th byte from its end.
+fn check_damage_to_an_archive(step: usize) {
     let directory = TempDir::new().unwrap();
     let backup = directory.path().join("backup");
     back_up_two_groups(&backup);
     let intact = fs::read(&backup).unwrap();
 
-    for at in 0..intact.len() {
+    for at in (0..intact.len()).rev().step_by(step) {
         let mut flipped = intact.clone();
         flipped[at] ^= 1;
         for damaged in [&flipped, &intact[..at]] {
@@ -106,7 +117,7 @@ fn a_backup_of_the_other_kind_does_not_start_a_server() {
     assert!(error.to_string().contains("the named groups of a `Runtime`"), "{error}");
 
     let backup = directory.path().join("single");
-    let source = Hosts::start(1, |config| config);
+    let source = Hosts::start_virtual(1, |config| config);
     source.ledger(1, "a").admin().backup(&backup).wait().unwrap();
     let hosts = Hosts::stopped(1, |config| config);
     Maintenance::new().restore(&backup, hosts.data(1)).unwrap();
@@ -118,7 +129,7 @@ fn a_backup_of_the_other_kind_does_not_start_a_server() {
 fn one_group_is_restored_into_a_running_cluster() {
     let directory = TempDir::new().unwrap();
     let backup = directory.path().join("backup");
-    let mut hosts = Hosts::start(3, with_snapshots);
+    let mut hosts = Hosts::start_virtual(3, with_snapshots);
     let group = GroupConfig::new("a").restore(&backup);
     let missing = hosts.ledger(1, group.clone()).stopped().timeout(LONG_TIMEOUT).wait();
     assert!(matches!(missing, Err(Error::Store(_))), "{missing:?}");
@@ -146,7 +157,7 @@ fn one_group_is_restored_into_a_running_cluster() {
 fn the_survivors_of_a_lost_majority_of_hosts_restore_their_latest_data() {
     let directory = TempDir::new().unwrap();
     let backup = directory.path().join("backup");
-    let mut hosts = Hosts::start(5, with_snapshots);
+    let mut hosts = Hosts::start_virtual(5, with_snapshots);
     let ledgers = hosts.ledgers("everywhere");
     add(&ledgers[0], 1);
     add(&hosts.ledger(5, GroupConfig::new("lost").members([5])), 1);
@@ -175,7 +186,7 @@ fn the_survivors_of_a_lost_majority_of_hosts_restore_their_latest_data() {
 
 #[test]
 fn each_group_is_raised_to_the_version_that_all_its_members_have() {
-    let hosts = Hosts::start(2, |config| config);
+    let hosts = Hosts::start_virtual(2, |config| config);
     for name in ["upgraded", "mixed"] {
         let first = [1, 2].map(|id| hosts.host(id).group(name, Account::<1>::default()).unwrap());
         first
@@ -200,7 +211,7 @@ fn each_group_is_raised_to_the_version_that_all_its_members_have() {
 fn the_indexes_keep_increasing_when_a_group_is_restored_twice() {
     let directory = TempDir::new().unwrap();
     let backup = directory.path().join("backup");
-    let hosts = Hosts::start(1, |config| config);
+    let hosts = Hosts::start_virtual(1, |config| config);
     let original = hosts.ledger(1, "a");
     add(&original, 5);
     original.admin().backup(&backup).wait().unwrap();
@@ -310,7 +321,7 @@ fn a_group_is_restored_although_one_of_its_disks_has_been_replaced_meanwhile() {
 
 #[test]
 fn an_initial_member_that_has_lost_the_backup_votes_for_one_that_has_it() {
-    let mut hosts = Hosts::start(3, with_snapshots);
+    let mut hosts = Hosts::start_virtual(3, with_snapshots);
     let backup = hosts.data(1).with_file_name("backup");
     let original = hosts.ledgers("original").remove(0);
     add(&original, 5);

@@ -378,7 +378,7 @@ fn a_cluster_without_new_commands_is_not_compared_again() {
 
 #[test]
 fn a_named_group_is_compared_while_it_is_awake_and_is_not_woken_for_that() {
-    let hosts = Hosts::start(3, |config| config);
+    let hosts = Hosts::start_virtual(3, |config| config);
     let pickers = [1, 2, 3].map(|id| hosts.host(id).group("a", <Picker>::default()).unwrap());
     let ledgers = [1, 2, 3].map(|id| hosts.host(id).group("b", Ledger::default()).unwrap());
     let differing = || {

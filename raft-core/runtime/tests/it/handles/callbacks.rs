@@ -14,7 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
 use super::cluster::Cluster;
-use crate::harness::SHORT_TIMEOUT;
+use crate::harness::{Network, SHORT_TIMEOUT};
 
 static SLOW_EVALUATIONS: AtomicU64 = AtomicU64::new(0);
 
@@ -200,7 +200,7 @@ fn a_local_read_has_no_limit() {
 
 #[test]
 fn a_slow_query_is_evaluated_once() {
-    let cluster = mirrors(1);
+    let cluster = Cluster::<Mirror>::start_in(Network::Sockets, 1, raft_runtime::start);
     cluster.await_health(1, Health::Ready);
     for handle in [cluster.server(1), cluster.client(1)] {
         handle.read(Faulty::Slow).wait().unwrap();

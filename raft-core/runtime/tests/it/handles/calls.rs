@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
-use raft_runtime::{Applying, ClientConfig, Error, Health, Machine};
+use raft_runtime::{Applying, Error, Health, Machine};
 
 use super::cluster::Cluster;
 use crate::{
-    harness::{LONG_TIMEOUT, SHORT_TIMEOUT, until},
+    harness::{LONG_TIMEOUT, Network, SHORT_TIMEOUT, until},
     machines::ledger::{Command, Ledger, Query},
 };
 
 #[test]
 fn one_handle_carries_thousands_of_concurrent_writes() {
     // On a busy host, an unoptimised server needs longer for such a burst than the usual timeouts allow.
-    let cluster = Cluster::<Ledger>::start(3, |config, ledger| {
+    let cluster = Cluster::<Ledger>::start_in(Network::Sockets, 3, |config, ledger| {
         let config = config.election_timeout(Duration::from_secs(1)).link_timeout(LONG_TIMEOUT);
         raft_runtime::start(config, ledger)
     });
@@ -52,7 +52,7 @@ fn a_write_that_timed_out_without_effect_is_not_applied_later() {
 #[test]
 fn a_client_of_another_cluster_fails_without_waiting_for_its_timeout() {
     let cluster = Cluster::ledger(1);
-    let config = ClientConfig::new([cluster.address(1)]).cluster("other");
+    let config = cluster.default_client_config(1).cluster("other");
     let client = raft_runtime::connect_with::<Ledger>(config).unwrap();
 
     let error = client.write(Command::Add(1)).wait().unwrap_err();
@@ -99,6 +99,7 @@ fn a_request_that_the_servers_cannot_decode_is_rejected() {
     enum NewerQuery {
         Total,
         Present,
+        Ended,
         Fail,
         Panic,
         PanicInScope,
@@ -126,7 +127,8 @@ fn a_request_that_the_servers_cannot_decode_is_rejected() {
 
     let cluster = Cluster::ledger(3);
     let follower = cluster.leader() % 3 + 1;
-    let client = raft_runtime::connect::<Newer>([cluster.address(follower)]).unwrap();
+    let client =
+        raft_runtime::connect_with::<Newer>(cluster.default_client_config(follower)).unwrap();
 
     let errors = [
         client.read(NewerQuery::Added).wait(),

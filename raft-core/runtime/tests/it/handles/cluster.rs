@@ -2,17 +2,20 @@
 
 use std::ops::{Deref, DerefMut};
 
-use raft_runtime::{Config, Handle, Health, NodeId, Replicated, Result};
+use raft_runtime::{Config, Handle, Replicated, Result};
 
 use crate::{
-    harness::{Network, Servers, Site, quick_elections, quick_links, until},
+    harness::{Network, Servers, Site, quick_elections, quick_links},
     machines::ledger::Ledger,
 };
 
-/// Servers on sockets, and the function that starts one.
+/// A function that starts a server.
+pub(crate) type Start<M> = fn(Config, M) -> Result<Handle<M>>;
+
+/// Servers, and the function that starts one. They run in virtual time by default.
 pub(crate) struct Cluster<M: Replicated> {
     servers: Servers<Handle<M>>,
-    start: fn(Config, M) -> Result<Handle<M>>,
+    start: Start<M>,
 }
 
 impl Cluster<Ledger> {
@@ -22,14 +25,22 @@ impl Cluster<Ledger> {
 }
 
 impl<M: Replicated + Default> Cluster<M> {
-    pub(crate) fn start(size: u64, start: fn(Config, M) -> Result<Handle<M>>) -> Self {
-        let mut cluster = Self::stopped(size, start);
+    pub(crate) fn start(size: u64, start: Start<M>) -> Self {
+        Self::start_in(Network::VirtualSockets, size, start)
+    }
+
+    pub(crate) fn start_in(network: Network, size: u64, start: Start<M>) -> Self {
+        let mut cluster = Self::stopped_in(network, size, start);
         (1..=size).for_each(|id| cluster.run(id));
         cluster
     }
 
-    pub(crate) fn stopped(size: u64, start: fn(Config, M) -> Result<Handle<M>>) -> Self {
-        let site = Site::new(size, Network::Sockets).with(quick_elections).with(quick_links);
+    pub(crate) fn stopped(size: u64, start: Start<M>) -> Self {
+        Self::stopped_in(Network::VirtualSockets, size, start)
+    }
+
+    fn stopped_in(network: Network, size: u64, start: Start<M>) -> Self {
+        let site = Site::new(size, network).with(quick_elections).with(quick_links);
         Self { servers: Servers::on(site), start }
     }
 
@@ -47,26 +58,9 @@ impl<M: Replicated + Default> Cluster<M> {
         self.servers.insert(id, (self.start)(config, M::default()).unwrap());
     }
 
-    pub(crate) fn server(&self, id: u64) -> Handle<M> {
-        self.servers[id].clone()
-    }
-
     /// Returns a client that knows only the address of the server `id`.
     pub(crate) fn client(&self, id: u64) -> Handle<M> {
         raft_runtime::connect_with(self.client_config(id)).unwrap()
-    }
-
-    pub(crate) fn members(&self) -> Vec<NodeId> {
-        self.first().admin().members().wait().unwrap()
-    }
-
-    pub(crate) fn leader(&self) -> u64 {
-        self.members()[0].0
-    }
-
-    #[track_caller]
-    pub(crate) fn await_health(&self, id: u64, health: Health) {
-        until(|| self.server(id).health().wait().unwrap() == health);
     }
 }
 

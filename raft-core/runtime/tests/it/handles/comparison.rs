@@ -16,9 +16,13 @@ use raft_runtime::{
 };
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::{automatic_comparison::start_here, cluster::Cluster, hosts::Hosts};
+use super::{
+    automatic_comparison::start_here,
+    cluster::{Cluster, Start},
+    hosts::Hosts,
+};
 use crate::{
-    harness::{LONG_TIMEOUT, Log, SHORT_TIMEOUT, until},
+    harness::{LONG_TIMEOUT, Log, Network, SHORT_TIMEOUT, until},
     machines::ledger::Command,
 };
 
@@ -111,8 +115,12 @@ pub(crate) fn server_metric<M: Replicated>(server: &Handle<M>, name: &str) -> u6
 }
 
 /// Starts three servers that agree.
-fn stocked(start: fn(Config, Stock) -> raft_runtime::Result<Handle<Stock>>) -> Cluster<Stock> {
-    let cluster = Cluster::start(3, start);
+fn stocked(start: Start<Stock>) -> Cluster<Stock> {
+    stocked_in(Network::VirtualSockets, start)
+}
+
+fn stocked_in(network: Network, start: Start<Stock>) -> Cluster<Stock> {
+    let cluster = Cluster::start_in(network, 3, start);
     cluster.server(1).write(1).wait().unwrap();
     assert!(!compare_all(&cluster.server(1)).has_difference());
     cluster
@@ -160,7 +168,7 @@ async fn join_all<T: Send + 'static>(calls: impl Iterator<Item = raft_runtime::C
 
 #[test]
 fn hash_tables_are_no_difference_under_load_or_after_a_restart() {
-    let mut cluster = stocked(|config, stock| {
+    let mut cluster = stocked_in(Network::Sockets, |config, stock| {
         start(config.options(|options| options.snapshot_entries = 50), stock)
     });
     agrees_under_load(&cluster, |item| item);
@@ -172,7 +180,7 @@ fn hash_tables_are_no_difference_under_load_or_after_a_restart() {
 
 #[test]
 fn a_custom_format_is_compared_under_load() {
-    let cluster = Cluster::<Kv>::start(3, start_with_format);
+    let cluster = Cluster::<Kv>::start_in(Network::Sockets, 3, start_with_format);
     compare_all(&cluster.server(1));
     agrees_under_load(&cluster, |item| KvCommand::put(format!("{}", item % 99), format!("{item}")));
 }
@@ -315,7 +323,7 @@ fn a_voter_that_returns_decides_between_two_replicas_that_differ() {
 
 #[test]
 fn a_named_group_without_a_majority_rejects_calls_after_a_restart_of_all_hosts() {
-    let mut hosts = Hosts::start(2, Config::no_automatic_comparison);
+    let mut hosts = Hosts::start_virtual(2, Config::no_automatic_comparison);
     let open = |hosts: &Hosts, id| hosts.host(id).group("stock", Stock::<1>::default()).unwrap();
     let stocks = [1, 2].map(|id| open(&hosts, id));
     compare_all(&stocks[0]);
@@ -352,7 +360,7 @@ fn a_panic_in_a_digest_only_leaves_its_replica_out() {
 fn a_replica_with_other_code_and_a_witness_are_not_compared() {
     let mut cluster = stocked(start);
     let seed = [cluster.address(1)];
-    let config = Config::new().id(4).in_memory().listen("127.0.0.1:0").join(seed);
+    let config = cluster.outsider(4).in_memory().join(seed);
     let upgraded = start(config.call_timeout(LONG_TIMEOUT), Stock::<2>::default()).unwrap();
     until(|| upgraded.health().wait().unwrap() == Health::Ready);
     inject(&upgraded, Bug::Drift(1));
@@ -412,7 +420,7 @@ async fn a_periodic_comparison_names_the_replica_in_the_log_of_each_server() {
 #[test]
 fn an_idle_named_group_is_compared_once_after_a_change_and_then_left_alone() {
     // The interval is longer than the time in which a group goes idle.
-    let hosts = Hosts::start(3, |config| config.compare_interval(20 * INTERVAL));
+    let hosts = Hosts::start_virtual(3, |config| config.compare_interval(20 * INTERVAL));
     let open =
         |name| [1, 2, 3].map(|id| hosts.host(id).group(name, Stock::<1>::default()).unwrap());
     let stocks = open("stock");

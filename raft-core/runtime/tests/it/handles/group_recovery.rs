@@ -41,9 +41,9 @@ fn create(hosts: &Hosts, name: &str, members: &[u64]) -> Vec<Handle<Ledger>> {
     ledgers
 }
 
-/// Starts hosts without sockets, because each recovery would wait for those of the stopped hosts.
+/// Starts hosts that refuse connections while they are down, so that a recovery does not wait for them.
 fn start(count: u64) -> Hosts {
-    Hosts::start_in(Network::InProcess, count, with_snapshots)
+    Hosts::start_in(Network::Virtual, count, with_snapshots)
 }
 
 /// Returns stopped hosts that all have the group `a`.
@@ -253,19 +253,36 @@ fn a_group_that_fails_does_not_keep_the_others_down() {
     assert_eq!(add(&hosts.ledger(1, "a"), 1), 2);
 }
 
+/// The number of saves in a recovery of two hosts with one group.
+const SAVES: i64 = 10;
+
 #[test]
+fn a_recovery_of_all_groups_is_repeated_after_a_failed_save() {
+    check_recovery_after_failures([1, SAVES / 2, SAVES - 1]);
+}
+
+#[test]
+#[ignore = "fails every save; .ci/nightly/runtime runs it"]
 fn a_recovery_of_all_groups_is_repeated_after_any_failed_save() {
+    check_recovery_after_failures(0..SAVES);
+}
+
+/// Interrupts a recovery after each of the given numbers of saves, and repeats it.
+fn check_recovery_after_failures(interruptions: impl IntoIterator<Item = i64>) {
     let mut hosts = stopped(4);
     let dirs = [hosts.data(1), hosts.data(2)];
     let copies = dirs.each_ref().map(|_| TempDir::new().unwrap());
     dirs.iter().zip(&copies).for_each(|(dir, copy)| copy_directory(dir, copy.path()));
 
-    for saves in 0.. {
-        dirs.iter().zip(&copies).for_each(|(dir, copy)| copy_directory(copy.path(), dir));
-        if failing_after(&hosts, saves).recover_groups(&dirs, machine).is_ok() {
-            assert_eq!(saves, 10);
-            break;
-        }
+    let reset =
+        || dirs.iter().zip(&copies).for_each(|(dir, copy)| copy_directory(copy.path(), dir));
+    let complete = failing_after(&hosts, SAVES).recover_groups(&dirs, machine).unwrap();
+    assert_eq!(complete.groups.len(), 1);
+
+    for saves in interruptions {
+        reset();
+        let interrupted = failing_after(&hosts, saves).recover_groups(&dirs, machine);
+        assert!(interrupted.is_err(), "{saves} saves are enough");
         assert_eq!(hosts.maintenance().recover_groups(&dirs, machine).unwrap().groups.len(), 1);
 
         (1..=2).for_each(|id| hosts.run(id));

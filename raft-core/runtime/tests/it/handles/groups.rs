@@ -6,8 +6,8 @@ use std::{
 };
 
 use raft_runtime::{
-    Applying, Error, GroupConfig, Health, Machine, NodeId, Plain,
-    machines::{Counter, CounterCommand},
+    Applying, Error, GroupConfig, Health, Machine, NodeId,
+    machines::{Kv, KvAnswer, KvCommand, KvQuery},
 };
 
 use super::hosts::{Hosts, local_total, members, with_snapshots, write_and_close};
@@ -23,39 +23,40 @@ const SESSION_TTL: Duration = Duration::from_secs(2);
 
 #[test]
 fn groups_have_their_own_members_and_types_and_survive_a_restart() {
-    let mut hosts = Hosts::start(3, with_snapshots);
+    let mut hosts = Hosts::start_virtual(3, with_snapshots);
     let open = |hosts: &Hosts| {
         hosts.ledgers("ledger");
         for id in [2, 3] {
-            let pair = GroupConfig::new("counter").members([3, 2]);
-            hosts.host(id).group_with_format(pair, Plain(Counter::default())).unwrap();
+            let pair = GroupConfig::new("kv").members([3, 2]);
+            hosts.host(id).group_with_format(pair, Kv::default()).unwrap();
         }
     };
 
     open(&hosts);
     let ledger = hosts.client().handle::<Ledger>("ledger").unwrap();
-    let counter = hosts.host(1).handle::<Counter>("counter").unwrap();
+    let kv = hosts.host(1).handle::<Kv>("kv").unwrap();
     (1..=10).for_each(|total| assert_eq!(add(&ledger, 1), total));
-    assert_eq!(counter.write(CounterCommand::Add(7)).wait().unwrap(), 7);
-    assert_eq!(counter.admin().members().wait().unwrap().len(), 2);
+    kv.write(KvCommand::put("a", "1")).wait().unwrap();
+    assert_eq!(kv.admin().members().wait().unwrap().len(), 2);
 
     (1..=3).for_each(|id| hosts.stop(id));
-    assert!(counter.stopped().wait().is_ok());
+    assert!(kv.stopped().wait().is_ok());
     (1..=3).for_each(|id| hosts.run(id));
     let stored =
         |id| hosts.groups(id).into_iter().map(|group| (group.name, group.role)).collect::<Vec<_>>();
     assert_eq!(stored(1), [("ledger".into(), None)]);
-    assert_eq!(stored(2), [("counter".into(), None), ("ledger".into(), None)]);
+    assert_eq!(stored(2), [("kv".into(), None), ("ledger".into(), None)]);
 
     open(&hosts);
     assert_eq!(add(&ledger, 1), 11);
-    let counter = hosts.client().handle::<Counter>("counter").unwrap();
-    assert_eq!(counter.write(CounterCommand::Add(1)).wait().unwrap(), 8);
+    let kv = hosts.client().handle::<Kv>("kv").unwrap();
+    kv.write(KvCommand::put("b", "1")).wait().unwrap();
+    assert_eq!(kv.read(KvQuery::Count).wait().unwrap(), KvAnswer::Count(2));
 }
 
 #[test]
 fn a_replica_moves_to_another_host() {
-    let hosts = Hosts::start(3, with_snapshots);
+    let hosts = Hosts::start_virtual(3, with_snapshots);
     let pair = GroupConfig::new("moving").members([1, 2]);
     let first = hosts.ledger(1, pair.clone());
     let second = hosts.ledger(2, pair);
@@ -82,7 +83,7 @@ fn a_replica_moves_to_another_host() {
 
 #[test]
 fn a_deleted_group_starts_empty_and_a_closed_one_continues() {
-    let hosts = Hosts::start(1, with_snapshots);
+    let hosts = Hosts::start_virtual(1, with_snapshots);
     let ledger = hosts.ledger(1, "a");
     assert_eq!(add(&ledger, 5), 5);
 
@@ -96,7 +97,7 @@ fn a_deleted_group_starts_empty_and_a_closed_one_continues() {
 
 #[test]
 fn mistakes_are_reported() {
-    let mut hosts = Hosts::start(1, |config| config);
+    let mut hosts = Hosts::start_virtual(1, |config| config);
     let open = |group: GroupConfig| hosts.host(1).group(group, Ledger::default()).map(drop);
     open("a".into()).unwrap();
 
@@ -110,7 +111,7 @@ fn mistakes_are_reported() {
     let unknown =
         client.handle::<Ledger>("b").unwrap().write(Command::Add(1)).timeout(SHORT_TIMEOUT);
     assert!(matches!(unknown.wait(), Err(Error::TimedOut(_))));
-    let single = raft_runtime::connect::<Ledger>([hosts.address(1)]).unwrap();
+    let single = raft_runtime::connect_with::<Ledger>(hosts.default_client_config(1)).unwrap();
     assert!(matches!(single.read(Query::Total).wait(), Err(Error::Unreachable(_))));
 
     hosts.stop(1);
@@ -168,7 +169,7 @@ fn a_state_machine_that_is_slow_to_drop_does_not_stall_the_others() {
 
 #[test]
 fn an_idle_group_does_not_keep_the_shared_log_from_being_cleaned_up() {
-    let mut hosts = Hosts::start(1, |config| {
+    let mut hosts = Hosts::start_virtual(1, |config| {
         with_snapshots(config).storage_options(|options| options.segment_bytes = 8 << 10)
     });
     assert_eq!(add(&hosts.ledger(1, "idle"), 5), 5);
@@ -186,7 +187,7 @@ fn an_idle_group_does_not_keep_the_shared_log_from_being_cleaned_up() {
 
 #[test]
 fn idle_groups_wake_for_requests_and_for_a_lost_or_returning_host() {
-    let mut hosts = Hosts::start(3, |config| config.session_ttl(SESSION_TTL));
+    let mut hosts = Hosts::start_virtual(3, |config| config.session_ttl(SESSION_TTL));
     let ledgers = hosts.ledgers("a");
     write_and_close(&ledgers[0], Command::Add(1));
     until(|| ledgers[0].write(Command::Add(0)).wait().is_ok()); // opens an implicit session
@@ -197,7 +198,7 @@ fn idle_groups_wake_for_requests_and_for_a_lost_or_returning_host() {
 
     let mut leader = None;
     until(|| {
-        leader = hosts.leader();
+        leader = hosts.group_leader();
         leader.is_some()
     });
     let lost = leader.unwrap();
@@ -216,7 +217,7 @@ fn idle_groups_wake_for_requests_and_for_a_lost_or_returning_host() {
 
 #[test]
 fn a_timer_or_a_member_that_never_idles_keeps_its_group_awake() {
-    let hosts = Hosts::start(2, |config| config);
+    let hosts = Hosts::start_virtual(2, |config| config);
     let timed = hosts.ledgers("timed").remove(0);
     write_and_close(&timed, Command::ResetIn(3_600_000));
     let mixed = hosts.ledger(1, "mixed");
@@ -234,7 +235,7 @@ fn a_timer_or_a_member_that_never_idles_keeps_its_group_awake() {
 
 #[test]
 fn a_reopened_replica_wakes_an_idle_leader_that_it_does_not_know() {
-    let hosts = Hosts::start(4, with_snapshots);
+    let hosts = Hosts::start_virtual(4, with_snapshots);
     let group = GroupConfig::new("a").members([1, 2, 3]);
     let [first, _, third] = [1, 2, 3].map(|id| hosts.ledger(id, group.clone()));
     write_and_close(&first, Command::Add(1));
@@ -254,7 +255,7 @@ fn a_reopened_replica_wakes_an_idle_leader_that_it_does_not_know() {
 
 #[test]
 fn a_replica_that_missed_its_removal_learns_of_it_from_an_idle_group() {
-    let hosts = Hosts::start(3, with_snapshots);
+    let hosts = Hosts::start_virtual(3, with_snapshots);
     let ledgers = hosts.ledgers("a");
     write_and_close(&ledgers[2], Command::Add(1));
     until(|| hosts.is_idle());
@@ -270,7 +271,7 @@ fn a_replica_that_missed_its_removal_learns_of_it_from_an_idle_group() {
 
 #[test]
 fn a_returning_host_deletes_its_replica_of_a_group_that_was_created_again() {
-    let mut hosts = Hosts::start(3, with_snapshots);
+    let mut hosts = Hosts::start_virtual(3, with_snapshots);
     let ledgers = hosts.ledgers("a");
     let client = hosts.client().handle("a").unwrap();
     assert_eq!(write_and_close(&client, Command::Add(5)), 5);
@@ -291,8 +292,9 @@ fn a_returning_host_deletes_its_replica_of_a_group_that_was_created_again() {
 
 #[test]
 fn a_host_that_has_just_started_does_not_create_a_group_that_another_host_has() {
-    let mut hosts =
-        Hosts::start(2, |config| config.link_timeout(LONG_TIMEOUT).handshake_timeout(LONG_TIMEOUT));
+    let mut hosts = Hosts::start_virtual(2, |config| {
+        config.link_timeout(LONG_TIMEOUT).handshake_timeout(LONG_TIMEOUT)
+    });
     add(&hosts.ledger(2, GroupConfig::new("a").members([2])), 5);
     until(|| hosts.host(1).health().wait().unwrap() == Health::Ready);
     (1..=2).for_each(|id| hosts.stop(id));
@@ -309,7 +311,7 @@ fn a_host_that_has_just_started_does_not_create_a_group_that_another_host_has() 
 
 #[test]
 fn the_first_host_to_restart_does_not_create_a_group_that_the_others_have() {
-    let mut hosts = Hosts::start(3, |config| config);
+    let mut hosts = Hosts::start_virtual(3, |config| config);
     add(&hosts.ledger(2, GroupConfig::new("a").members([2])), 5);
     until(|| hosts.host(1).health().wait().unwrap() == Health::Ready);
     (1..=3).for_each(|id| hosts.stop(id));
@@ -326,7 +328,7 @@ fn the_first_host_to_restart_does_not_create_a_group_that_the_others_have() {
 
 #[test]
 fn a_group_keeps_little_of_its_log_below_a_snapshot() {
-    let hosts = Hosts::start(1, |config| {
+    let hosts = Hosts::start_virtual(1, |config| {
         config.storage_options(|options| options.segment_bytes = 256 << 10)
     });
     let ledger = hosts.ledger(1, "a");
@@ -344,7 +346,7 @@ fn a_group_keeps_little_of_its_log_below_a_snapshot() {
 
 #[test]
 fn many_small_groups_share_the_log_of_their_host() {
-    let hosts = Hosts::start(1, |config| {
+    let hosts = Hosts::start_virtual(1, |config| {
         let config = config.options(|options| options.retained_bytes_max = 512 << 10);
         config.storage_options(|options| options.segment_bytes = 256 << 10)
     });
@@ -363,7 +365,7 @@ fn many_small_groups_share_the_log_of_their_host() {
 
 #[test]
 fn the_leaders_on_a_host_share_the_log_that_they_keep_for_lagging_members() {
-    let mut hosts = Hosts::start(3, |config| {
+    let mut hosts = Hosts::start_virtual(3, |config| {
         let config = config.options(|options| options.retained_bytes_max = 16 << 20);
         config.storage_options(|options| options.segment_bytes = 256 << 10)
     });
@@ -411,7 +413,7 @@ impl Machine for Misread {
 
 #[test]
 fn a_handle_of_the_wrong_type_fails_its_calls_instead_of_the_shared_connection() {
-    let hosts = Hosts::start(1, |config| config);
+    let hosts = Hosts::start_virtual(1, |config| config);
     let ledger = hosts.ledger(1, "a");
     let wrong = hosts.client().handle::<Misread>("a").unwrap();
 
@@ -423,7 +425,7 @@ fn a_handle_of_the_wrong_type_fails_its_calls_instead_of_the_shared_connection()
 
 #[test]
 fn closing_the_session_of_a_deleted_group_ends_none_in_its_successor() {
-    let hosts = Hosts::start(1, |config| config);
+    let hosts = Hosts::start_virtual(1, |config| config);
     let deleted = hosts.ledger(1, "a");
     deleted.read(Query::Total).wait().unwrap();
     let client = hosts.client().handle::<Ledger>("a").unwrap();

@@ -7,7 +7,8 @@ use raft_runtime::{
 
 use crate::{
     harness::{
-        LONG_TIMEOUT, Network, SHORT_TIMEOUT, Servers, Site, quick_elections, quick_links, until,
+        LONG_TIMEOUT, Network, SHORT_TIMEOUT, Servers, Site, Task, quick_elections, quick_links,
+        until,
     },
     machines::ledger::{Command, Ledger, Query},
 };
@@ -15,16 +16,22 @@ use crate::{
 pub(crate) type Hosts = Servers<Runtime>;
 
 impl Hosts {
+    /// Creates a site in virtual time, on which no host is running.
     pub(crate) fn stopped(count: u64, configure: fn(Config) -> Config) -> Self {
-        Self::stopped_in(Network::Sockets, count, configure)
+        Self::stopped_in(Network::VirtualSockets, count, configure)
     }
 
     fn stopped_in(network: Network, count: u64, configure: fn(Config) -> Config) -> Self {
         Self::on(Site::new(count, network).with(quick_elections).with(quick_links).with(configure))
     }
 
+    /// Starts hosts in real time.
     pub(crate) fn start(count: u64, configure: fn(Config) -> Config) -> Self {
         Self::start_in(Network::Sockets, count, configure)
+    }
+
+    pub(crate) fn start_virtual(count: u64, configure: fn(Config) -> Config) -> Self {
+        Self::start_in(Network::VirtualSockets, count, configure)
     }
 
     pub(crate) fn start_in(network: Network, count: u64, configure: fn(Config) -> Config) -> Self {
@@ -61,8 +68,8 @@ impl Hosts {
     /// Makes a host open a ledger for each group that the cluster wants it to open.
     pub(crate) fn open_wanted(&self, id: u64) {
         let host = self.host(id).clone();
-        std::thread::spawn(move || {
-            while let Ok(names) = host.wanted_groups().wait() {
+        Task::spawn(async move {
+            while let Ok(names) = host.wanted_groups().await {
                 for name in &names {
                     let _ = host.group(name, Ledger::default());
                 }
@@ -111,7 +118,7 @@ impl Hosts {
     }
 
     /// Returns the host that leads the only group.
-    pub(crate) fn leader(&self) -> Option<u64> {
+    pub(crate) fn group_leader(&self) -> Option<u64> {
         self.ids().find(|id| self.groups(*id)[0].role == Some(Role::Leader))
     }
 }

@@ -1,10 +1,10 @@
 //! Servers that join under awkward circumstances, and changes that outlive the disk that they meant.
 
-use std::{net::TcpListener, path::Path, time::Duration};
+use std::{path::Path, time::Duration};
 
 use raft_core::{ConfigExpect, Configuration, Incarnation};
 use raft_runtime::{
-    Admin, Config, ConfigAction, ConfigChange, GroupConfig, Handle, Health, NodeId, Runtime,
+    Admin, ConfigAction, ConfigChange, GroupConfig, Handle, Health, NodeId, Runtime,
 };
 
 use super::{
@@ -12,12 +12,14 @@ use super::{
     hosts::{Hosts, local_total, with_snapshots},
 };
 use crate::{
-    harness::until,
+    harness::{Task, until},
     machines::ledger::{Ledger, add},
 };
 
 /// The time in which a wrong membership change would be made.
 const OBSERVATION: Duration = Duration::from_secs(3);
+/// The id of a server that never runs, so that its address is silent.
+const NEVER_STARTED: u64 = 99;
 
 /// Starts `count` voters that server 1 leads.
 fn led_by_first(count: u64) -> (Cluster<Ledger>, Admin) {
@@ -56,7 +58,7 @@ fn observe(server: &Handle<Ledger>) {
 
 /// Lets a further server with the id of a member try to join for a while.
 fn run_namesake(cluster: &Cluster<Ledger>, id: u64, directory: &Path) {
-    let config = Config::new().id(id).data(directory).listen("127.0.0.1:0");
+    let config = cluster.outsider(id).data(directory);
     let server = raft_runtime::start(config.join([cluster.address(1)]), Ledger::default()).unwrap();
     observe(&server);
     server.shutdown().wait().unwrap();
@@ -131,8 +133,8 @@ fn a_joining_server_that_has_lost_its_record_becomes_a_voter() {
 
 /// Adds and removes server `id`, whose directory shows only that it has begun to join.
 fn add_and_remove_unnoticed(cluster: &mut Cluster<Ledger>, admin: &Admin, id: u64) {
-    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    cluster.run_with(id, |config| config.join([silent.local_addr().unwrap().to_string()]));
+    let silent = cluster.address(NEVER_STARTED);
+    cluster.run_with(id, |config| config.join([silent]));
     observe(&cluster.server(id));
     cluster.stop(id);
 
@@ -183,12 +185,12 @@ fn a_removed_server_does_not_rely_on_a_member_that_has_missed_the_removal() {
 #[test]
 fn the_claim_of_a_replica_does_not_undo_its_removal() {
     // The limit of nine voters keeps the tenth replica a learner.
-    let hosts = Hosts::start(9, |config| config);
+    let hosts = Hosts::start_virtual(9, |config| config);
     let ledgers = hosts.ledgers("a");
     let admin = ledgers[0].admin();
     add(&ledgers[0], 1);
 
-    let config = Config::new().id(10).data(hosts.data(10)).listen("127.0.0.1:0");
+    let config = hosts.outsider(10).data(hosts.data(10));
     let tenth = Runtime::start(config.join([hosts.address(1)])).unwrap();
     let learner = tenth.group(GroupConfig::new("a").join(), Ledger::default()).unwrap();
     until(|| local_total(&learner) == Some(1));
@@ -199,7 +201,7 @@ fn the_claim_of_a_replica_does_not_undo_its_removal() {
 
     // The catalogue no longer counts on the replica, so its host may leave.
     until(|| tenth.all_groups().wait().is_ok_and(|groups| groups[0].joining.is_empty()));
-    let client = Runtime::connect([hosts.address(1)]).unwrap();
+    let client = Runtime::connect_with(hosts.default_client_config(1)).unwrap();
     until(|| client.admin().remove(10).wait().is_ok());
     tenth.shutdown().wait().unwrap();
 }
@@ -207,14 +209,14 @@ fn the_claim_of_a_replica_does_not_undo_its_removal() {
 #[test]
 fn a_removed_replica_stays_out_under_a_leader_that_has_never_seen_it() {
     // The limit of nine voters keeps the tenth replica a learner.
-    let mut hosts = Hosts::start(9, with_snapshots);
+    let mut hosts = Hosts::start_virtual(9, with_snapshots);
     let ledgers = hosts.ledgers("a");
     let admin = ledgers[0].admin();
     add(&ledgers[0], 1);
     until(|| local_total(&ledgers[8]) == Some(1));
     hosts.stop(9);
 
-    let config = Config::new().id(10).data(hosts.data(10)).listen("127.0.0.1:0");
+    let config = hosts.outsider(10).data(hosts.data(10));
     let tenth = Runtime::start(config.join([hosts.address(1)])).unwrap();
     let learner = tenth.group(GroupConfig::new("a").join(), Ledger::default()).unwrap();
     until(|| local_total(&learner) == Some(1));
@@ -232,7 +234,7 @@ fn a_removed_replica_stays_out_under_a_leader_that_has_never_seen_it() {
     until(|| admin.transfer_to(9).wait().is_ok());
     let before = admin.configuration().wait().unwrap();
 
-    let config = Config::new().id(10).data(hosts.data(10)).listen("127.0.0.1:0");
+    let config = hosts.outsider(10).data(hosts.data(10));
     let tenth = Runtime::start(config.join([hosts.address(1)])).unwrap();
     let _learner = tenth.group(GroupConfig::new("a").join(), Ledger::default()).unwrap();
     observe(&ledgers[0]);
@@ -244,7 +246,7 @@ fn a_removed_replica_stays_out_under_a_leader_that_has_never_seen_it() {
 fn a_namesake_of_a_running_member_learns_of_its_rejection() {
     let (cluster, _admin) = led_by_first(3);
     let directory = tempfile::tempdir().unwrap();
-    let config = Config::new().id(3).data(directory.path()).listen("127.0.0.1:0");
+    let config = cluster.outsider(3).data(directory.path());
     let server = raft_runtime::start(config.join([cluster.address(1)]), Ledger::default()).unwrap();
 
     // The server counts the rejections that it logs.
@@ -255,23 +257,23 @@ fn a_namesake_of_a_running_member_learns_of_its_rejection() {
     server.shutdown().wait().unwrap();
 }
 
-#[tokio::test]
-async fn a_pending_promotion_spares_the_next_disk() {
+#[test]
+fn a_pending_promotion_spares_the_next_disk() {
     for expect in [None, Some(ConfigExpect::Voters([1, 2, 3].map(NodeId).into()))] {
         let (mut cluster, admin) = with_stopped_learner();
         let leader = cluster.server(1);
         observe(&leader);
 
         let action = ConfigAction::Promote { node: NodeId(4), if_ready: true };
-        let promotion = tokio::spawn(admin.change(ConfigChange { expect, action, force: false }));
-        leader.sleep(OBSERVATION).await.unwrap();
+        let promotion = Task::spawn(admin.change(ConfigChange { expect, action, force: false }));
+        observe(&leader);
 
-        admin.remove(4).await.unwrap();
+        admin.remove(4).wait().unwrap();
         std::fs::remove_dir_all(cluster.data(4)).unwrap();
         cluster.run(4);
-        admin.add_learner(4).await.unwrap();
+        admin.add_learner(4).wait().unwrap();
 
-        assert!(promotion.await.unwrap().is_err());
+        assert!(promotion.join().is_err());
         assert_eq!(configuration(&admin).learners(), [NodeId(4)]);
     }
 }

@@ -1,15 +1,13 @@
 //! Starting a stored replica with another type of state machine.
 
-use std::path::Path;
-
 use raft_core::rsm::Serde;
 use raft_runtime::{
-    Applying, Config, Encoding, Error, Machine, Maintenance, Result, Runtime, store::StoreError,
+    Applying, Encoding, Error, Machine, Maintenance, Result, Runtime, store::StoreError,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    harness::LONG_TIMEOUT,
+    harness::{Network, Site},
     machines::ledger::{Command, Ledger, Query},
 };
 
@@ -54,10 +52,8 @@ impl Machine for Other {
     fn query(&self, (): ()) {}
 }
 
-fn config(dir: &Path) -> Config {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let peers = [(1, listener.local_addr().unwrap().to_string())];
-    Config::new().id(1).data(dir).peers(peers).listener(listener).call_timeout(LONG_TIMEOUT)
+fn new_site() -> Site {
+    Site::new(1, Network::VirtualSockets)
 }
 
 fn assert_rejected<T>(result: Result<T>) {
@@ -67,23 +63,22 @@ fn assert_rejected<T>(result: Result<T>) {
 
 #[test]
 fn a_server_accepts_another_type_only_if_it_decodes_the_log() {
-    let directory = tempfile::tempdir().unwrap();
-    let dir = directory.path().join("n1");
-    let ledger = raft_runtime::start(config(&dir), Ledger::default()).unwrap();
+    let site = new_site();
+    let ledger = raft_runtime::start(site.config(1), Ledger::default()).unwrap();
     ledger.write(Command::Add(5)).wait().unwrap();
     ledger.shutdown().wait().unwrap();
 
-    assert_rejected(raft_runtime::start(config(&dir), Other));
-    assert_rejected(Maintenance::new().backup(&dir, directory.path().join("saved"), Serde(Other)));
-    let wrapper = raft_runtime::start(config(&dir), Wrapper::default()).unwrap();
+    assert_rejected(raft_runtime::start(site.config(1), Other));
+    assert_rejected(Maintenance::new().backup(site.data(1), site.path("saved"), Serde(Other)));
+    let wrapper = raft_runtime::start(site.config(1), Wrapper::default()).unwrap();
     assert_eq!(wrapper.write(Command::Add(1)).wait().unwrap(), 6);
     wrapper.shutdown().wait().unwrap();
 }
 
 #[test]
 fn a_named_replica_accepts_another_type_only_if_it_decodes_the_log() {
-    let directory = tempfile::tempdir().unwrap();
-    let host = Runtime::start(config(directory.path())).unwrap();
+    let site = new_site();
+    let host = Runtime::start(site.config(1)).unwrap();
     let ledger = host.group("a", Ledger::default()).unwrap();
     ledger.write(Command::Add(5)).wait().unwrap();
     ledger.shutdown().wait().unwrap();
@@ -96,12 +91,12 @@ fn a_named_replica_accepts_another_type_only_if_it_decodes_the_log() {
 
 #[test]
 fn a_command_that_its_own_type_cannot_decode_does_not_prevent_a_restart() {
-    let single = tempfile::tempdir().unwrap();
-    let named = tempfile::tempdir().unwrap();
+    let single = new_site();
+    let named = new_site();
 
     for _ in 0..2 {
-        let server = raft_runtime::start(config(single.path()), Other).unwrap();
-        let host = Runtime::start(config(named.path())).unwrap();
+        let server = raft_runtime::start(single.config(1), Other).unwrap();
+        let host = Runtime::start(named.config(1)).unwrap();
         for handle in [&server, &host.group("a", Other).unwrap()] {
             assert!(matches!(handle.write(Untagged::Number(1)).wait(), Err(Error::Refused(_))));
         }

@@ -38,12 +38,12 @@ fn stopped_cluster() -> Cluster<Ledger> {
 #[test]
 fn a_survivor_becomes_a_cluster_that_stops_the_lost_members() {
     let mut cluster = stopped_cluster();
-    let maintenance = Maintenance::new();
+    let maintenance = cluster.maintenance();
     let dirs = [cluster.data(3)];
 
     let majority = maintenance.recover(&[cluster.data(2), cluster.data(3)], machine());
     assert!(majority.unwrap_err().to_string().contains("majority"));
-    let foreign = Maintenance::new().cluster("other").recover(&dirs, machine());
+    let foreign = cluster.maintenance().cluster("other").recover(&dirs, machine());
     assert!(foreign.unwrap_err().to_string().contains("--cluster"));
 
     let before = contents(&dirs[0]);
@@ -90,12 +90,12 @@ fn a_recovery_declines_while_the_running_members_complete_a_majority() {
     let dirs = [cluster.data(3)];
     let before = contents(&dirs[0]);
 
-    let serving = Maintenance::new().recover(&dirs, machine()).unwrap_err().to_string();
+    let serving = cluster.maintenance().recover(&dirs, machine()).unwrap_err().to_string();
     assert!(serving.contains("still serves") && serving.contains(&cluster.address(1)), "{serving}");
 
     cluster.stop(2);
     cluster.await_health(1, Health::NoLeader);
-    let needless = || Maintenance::new().plan_recovery(&dirs).unwrap_err().to_string();
+    let needless = || cluster.maintenance().plan_recovery(&dirs).unwrap_err().to_string();
     until(|| needless().contains("still has a majority"));
     assert_eq!(contents(&dirs[0]), before);
 
@@ -103,7 +103,7 @@ fn a_recovery_declines_while_the_running_members_complete_a_majority() {
     cluster.stop(1);
     fs::remove_dir_all(cluster.data(1)).unwrap();
     cluster.run(1);
-    assert!(Maintenance::new().recover(&dirs, machine()).unwrap().is_done);
+    assert!(cluster.maintenance().recover(&dirs, machine()).unwrap().is_done);
 }
 
 #[test]

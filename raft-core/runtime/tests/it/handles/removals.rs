@@ -1,18 +1,16 @@
 //! Draining hosts, and removing them from their cluster.
 
-use std::thread;
-
 use raft_runtime::{ConfigAction, ConfigChange, Error, GroupConfig, Handle, Health, NodeId};
 
 use super::hosts::{Hosts, members, with_snapshots, write_and_close};
 use crate::{
-    harness::{LONG_TIMEOUT, SHORT_TIMEOUT, until},
+    harness::{LONG_TIMEOUT, SHORT_TIMEOUT, Task, until},
     machines::ledger::{Command, Ledger, add},
 };
 
 #[test]
 fn a_drained_host_has_no_replicas_and_can_be_removed() {
-    let hosts = Hosts::start(3, with_snapshots);
+    let hosts = Hosts::start_virtual(3, with_snapshots);
     let pair = GroupConfig::new("pair").members([3, 1]);
     let ledgers = [
         hosts.ledgers("all").remove(0),
@@ -41,7 +39,7 @@ fn a_drained_host_has_no_replicas_and_can_be_removed() {
 
 #[test]
 fn a_repeated_drain_adds_only_one_member() {
-    let hosts = Hosts::start(4, with_snapshots);
+    let hosts = Hosts::start_virtual(4, with_snapshots);
     let [ledger, _] = [1, 4].map(|id| hosts.ledger(id, GroupConfig::new("a").members([1, 4])));
     add(&ledger, 1);
     hosts.await_ready();
@@ -56,7 +54,7 @@ fn a_repeated_drain_adds_only_one_member() {
 
 #[test]
 fn a_drain_does_not_take_a_rebuilding_member_for_the_new_one() {
-    let mut hosts = Hosts::start(4, with_snapshots);
+    let mut hosts = Hosts::start_virtual(4, with_snapshots);
     let group = GroupConfig::new("a").members([1, 2, 3]);
     let [ledger, ..] = [1, 2, 3].map(|id| hosts.ledger(id, group.clone()));
     add(&ledger, 1);
@@ -81,14 +79,14 @@ fn create(hosts: &Hosts, members: &[u64]) -> Handle<Ledger> {
     ledgers[0].clone()
 }
 
-fn start_drain(hosts: &Hosts, id: u64) -> thread::JoinHandle<Result<(), Error>> {
+fn start_drain(hosts: &Hosts, id: u64) -> Task<Result<(), Error>> {
     let client = hosts.client();
-    thread::spawn(move || client.drain(id).timeout(LONG_TIMEOUT).wait())
+    Task::spawn(async move { client.drain(id).timeout(LONG_TIMEOUT).await })
 }
 
 #[test]
 fn concurrent_drains_choose_different_successors() {
-    let hosts = Hosts::start(5, with_snapshots);
+    let hosts = Hosts::start_virtual(5, with_snapshots);
     let ledger = create(&hosts, &[1, 2, 3]);
     let drains = [2, 3].map(|id| start_drain(&hosts, id));
     until(|| hosts.info("a").joining.len() == 2);
@@ -97,7 +95,7 @@ fn concurrent_drains_choose_different_successors() {
         hosts.open_wanted(id);
     }
     for drain in drains {
-        let _may_meet_the_other_change = drain.join().unwrap();
+        let _may_meet_the_other_change = drain.join();
     }
     (2..=3).for_each(|id| hosts.host(1).drain(id).wait().unwrap());
     assert_eq!(members(&ledger), [1, 4, 5]);
@@ -105,7 +103,7 @@ fn concurrent_drains_choose_different_successors() {
 
 #[test]
 fn a_drain_is_declined_while_a_former_member_occupies_the_only_free_host() {
-    let hosts = Hosts::start(3, with_snapshots);
+    let hosts = Hosts::start_virtual(3, with_snapshots);
     let ledger = create(&hosts, &[1, 2, 3]);
     ledger.admin().remove(3).wait().unwrap();
     until(|| hosts.info("a").voters.len() == 2);
@@ -124,7 +122,7 @@ fn a_drain_is_declined_while_a_former_member_occupies_the_only_free_host() {
 
 #[test]
 fn a_drain_moves_a_group_that_has_been_created_again_since_it_began() {
-    let hosts = Hosts::start(3, with_snapshots);
+    let hosts = Hosts::start_virtual(3, with_snapshots);
     create(&hosts, &[1, 2]);
     add(&hosts.ledger(2, GroupConfig::new("0").members([2])), 1);
     let drain = start_drain(&hosts, 2);
@@ -135,13 +133,13 @@ fn a_drain_moves_a_group_that_has_been_created_again_since_it_began() {
     hosts.host(1).delete_group("0").wait().unwrap();
     hosts.open_wanted(3);
 
-    drain.join().unwrap().unwrap();
+    drain.join().unwrap();
     assert_eq!(members(&ledger), [1, 3]);
 }
 
 #[test]
 fn a_drain_keeps_the_quorum_of_a_group_with_a_closed_replica() {
-    let hosts = Hosts::start(3, with_snapshots);
+    let hosts = Hosts::start_virtual(3, with_snapshots);
     let ledgers = hosts.ledgers("a");
     add(&ledgers[0], 1);
     hosts.await_ready();
@@ -154,7 +152,7 @@ fn a_drain_keeps_the_quorum_of_a_group_with_a_closed_replica() {
 
 #[test]
 fn a_host_is_not_removed_if_the_quorum_without_it_has_no_data() {
-    let mut hosts = Hosts::start(4, |config| config);
+    let mut hosts = Hosts::start_virtual(4, |config| config);
     let group = GroupConfig::new("a").members([1, 2, 3]);
     let [ledger, ..] = [1, 2, 3].map(|id| hosts.ledger(id, group.clone()));
     add(&ledger, 5);
@@ -170,7 +168,7 @@ fn a_host_is_not_removed_if_the_quorum_without_it_has_no_data() {
 
 #[test]
 fn a_drained_and_removed_host_leaves_the_list_of_groups() {
-    let mut hosts = Hosts::start(4, with_snapshots);
+    let mut hosts = Hosts::start_virtual(4, with_snapshots);
     let group = GroupConfig::new("a").members([1, 2, 4]);
     let [ledger, ..] = [1, 2, 4].map(|id| hosts.ledger(id, group.clone()));
     add(&ledger, 1);
@@ -186,7 +184,7 @@ fn a_drained_and_removed_host_leaves_the_list_of_groups() {
 
 #[test]
 fn a_removed_host_that_is_added_again_does_not_bring_a_second_history() {
-    let mut hosts = Hosts::start(3, with_snapshots);
+    let mut hosts = Hosts::start_virtual(3, with_snapshots);
     let old = GroupConfig::new("a").members([3]);
     write_and_close(&hosts.ledger(3, old.clone()), Command::Add(500));
     hosts.await_ready();
@@ -205,7 +203,7 @@ fn a_removed_host_that_is_added_again_does_not_bring_a_second_history() {
 
 #[test]
 fn a_host_that_is_removed_while_it_runs_stops_its_replicas_until_it_is_added_again() {
-    let hosts = Hosts::start(3, with_snapshots);
+    let hosts = Hosts::start_virtual(3, with_snapshots);
     let group = GroupConfig::new("a").members([3]);
     let ledger = hosts.ledger(3, group.clone());
     write_and_close(&ledger, Command::Add(500));
@@ -222,7 +220,7 @@ fn a_host_that_is_removed_while_it_runs_stops_its_replicas_until_it_is_added_aga
 #[test]
 fn a_host_that_has_missed_its_removal_stops_serving_a_deleted_group() {
     for is_learner in [false, true] {
-        let mut hosts = Hosts::start(3, with_snapshots);
+        let mut hosts = Hosts::start_virtual(3, with_snapshots);
         let group = GroupConfig::new("a").members([3]);
         if is_learner {
             let action = ConfigAction::Demote { node: NodeId(3) };

@@ -2,28 +2,11 @@
 
 use std::fs;
 
-use raft_runtime::{Applying, Machine};
-use serde::{Deserialize, Serialize};
-
 use super::cluster::Cluster;
-use crate::harness::until;
-
-#[derive(Default, Serialize, Deserialize)]
-struct Texts(Vec<String>);
-
-impl Machine for Texts {
-    /// The new number of texts, each of which has 1 MiB.
-    type Command = usize;
-    type Reply = ();
-    type Query = ();
-    type Answer = ();
-
-    fn apply(&mut self, _: &Applying, count: usize) {
-        self.0.resize(count, "x".repeat(1 << 20));
-    }
-
-    fn query(&self, (): ()) {}
-}
+use crate::{
+    harness::until,
+    machines::texts::{Command, Texts},
+};
 
 #[test]
 fn a_serde_state_that_has_shrunk_returns_its_disk_space() {
@@ -35,10 +18,10 @@ fn a_serde_state_that_has_shrunk_returns_its_disk_space() {
     };
 
     let server = cluster.server(1);
-    server.write(17).wait().unwrap();
+    server.write(Command::Fill(17 << 20)).wait().unwrap();
     server.admin().backup(cluster.path("backup")).wait().unwrap();
     assert!(snapshot_bytes() > 17 << 20);
 
-    server.write(1).wait().unwrap();
+    server.write(Command::Fill(1 << 20)).wait().unwrap();
     until(|| snapshot_bytes() < 2 << 20);
 }

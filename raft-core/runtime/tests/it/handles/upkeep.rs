@@ -14,7 +14,7 @@ use raft_runtime::{
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::cluster::Cluster;
-use crate::harness::{LONG_TIMEOUT, SHORT_TIMEOUT, until};
+use crate::harness::{LONG_TIMEOUT, Network, SHORT_TIMEOUT, until};
 
 /// The gates of each test, at which the encoding and the decoding of its state wait.
 static ENCODING: [Gate; 6] = [const { Gate::new() }; 6];
@@ -133,9 +133,10 @@ impl Machine for Stepper {
     }
 }
 
-/// Starts servers that make no comparison, because a digest would pass the gate too.
+/// Starts servers that make no comparison, because a digest would pass the gate too. They run in
+/// real time, because a gate blocks its thread.
 fn cluster<const TEST: usize>(size: u64) -> Cluster<Length> {
-    Cluster::start(size, |config, state| {
+    Cluster::start_in(Network::Sockets, size, |config, state| {
         let config = config.options(|options| {
             options.snapshot_keep_entries = 0;
             options.retained_bytes_max = 0;

@@ -10,11 +10,11 @@ use raft_runtime::{
 };
 
 use super::cluster::Cluster;
-use crate::harness::LONG_TIMEOUT;
+use crate::harness::{LONG_TIMEOUT, Network};
 
 #[test]
 fn one_node_is_bootstrapped_and_stores_a_key() {
-    let cluster = Cluster::<Kv>::start(1, start_with_format);
+    let cluster = Cluster::<Kv>::start_in(Network::Sockets, 1, start_with_format);
     let kv = cluster.server(1);
 
     let written = kv.write(KvCommand::put("key", "1000")).wait().unwrap();
@@ -29,7 +29,7 @@ fn one_node_is_bootstrapped_and_stores_a_key() {
 
 #[test]
 fn three_nodes_elect_a_leader_and_serve_keys() {
-    let cluster = Cluster::<Kv>::start(3, start_with_format);
+    let cluster = Cluster::<Kv>::start_in(Network::Sockets, 3, start_with_format);
     cluster.server(1).write(KvCommand::put("name", "Ann")).wait().unwrap();
 
     let found = cluster.server(2).read(KvQuery::get("name")).wait().unwrap();
@@ -39,7 +39,7 @@ fn three_nodes_elect_a_leader_and_serve_keys() {
 
 #[test]
 fn a_queue_is_shared_by_two_nodes_that_join_and_outlives_one() {
-    let mut cluster = Cluster::<Queue>::start(1, start_with_format);
+    let mut cluster = Cluster::<Queue>::start_in(Network::Sockets, 1, start_with_format);
     for id in [2, 3] {
         cluster.run(id);
     }
@@ -65,7 +65,7 @@ fn a_queue_is_shared_by_two_nodes_that_join_and_outlives_one() {
 
 #[test]
 fn a_watch_sees_an_ephemeral_key_appear_and_end_with_its_session() {
-    let cluster = Cluster::<Kv>::start(3, start_with_format);
+    let cluster = Cluster::<Kv>::start_in(Network::Sockets, 3, start_with_format);
     let mut watch = cluster.client(1).watch(KvQuery::get("1"));
     assert_eq!(watch.next().wait().unwrap(), KvAnswer::Item(None));
 

@@ -1,27 +1,23 @@
 //! Clusters of real servers in the process of the tests.
 //!
 //! A [`Site`] has the addresses and directories of a cluster, and [`Servers`] are the servers that
-//! run on a site.
+//! run on a site. The site's [`Network`] decides whether the test runs in real or in virtual time.
 
+mod local;
 mod log;
 mod servers;
 mod site;
+mod time;
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    net::TcpListener,
-    path::Path,
-    thread,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, fs, net::TcpListener, path::Path, time::Duration};
 
 use raft_runtime::Config;
 
 pub(crate) use self::{
     log::Log,
-    servers::{Server, Servers},
+    servers::{Replica, Server, Servers},
     site::{Network, Site},
+    time::{Task, block_on, sleep, together, until, wait_until},
 };
 
 /// The timeout of a call that is expected to succeed, even on a busy host.
@@ -30,7 +26,6 @@ pub(crate) const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_millis(300);
 
 const LINK_TIMEOUT: Duration = Duration::from_secs(1);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the configuration of a cluster of one, in memory and at a free port.
 pub(crate) fn single() -> Config {
@@ -60,20 +55,4 @@ pub(crate) fn contents(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     files
         .map(|file| (file.file_name().into_string().unwrap(), fs::read(file.path()).unwrap()))
         .collect()
-}
-
-/// Polls `condition` until it holds, and panics with the name of the `event` if it never does.
-#[track_caller]
-pub(crate) fn wait_until(event: &str, mut condition: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !condition() {
-        assert!(began.elapsed() < LONG_TIMEOUT, "timed out after {LONG_TIMEOUT:?}: {event}");
-        thread::sleep(POLL_INTERVAL);
-    }
-}
-
-/// Like [`wait_until`], for a condition that its line of code describes well enough.
-#[track_caller]
-pub(crate) fn until(condition: impl FnMut() -> bool) {
-    wait_until("the condition is still false", condition);
 }

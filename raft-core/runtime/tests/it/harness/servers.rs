@@ -3,12 +3,14 @@
 use std::{
     collections::BTreeMap,
     ops::{Deref, Index},
-    thread::{self, JoinHandle},
+    time::Duration,
 };
 
-use raft_runtime::{Call, Handle, Replicated, Result, Runtime};
+use raft_runtime::{Call, Handle, Health, NodeId, NodeStatus, Replicated, Result, Runtime};
 
-use super::Site;
+use super::{Site, Task, wait_until};
+
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A handle that can stop its server.
 pub(crate) trait Server {
@@ -27,8 +29,19 @@ impl Server for Runtime {
     }
 }
 
-fn await_in_background(call: Call<()>) -> JoinHandle<Result<()>> {
-    thread::spawn(move || call.wait())
+/// A server that replicates one state machine.
+pub(crate) trait Replica: Server {
+    type Machine: Replicated;
+
+    fn handle(&self) -> &Handle<Self::Machine>;
+}
+
+impl<M: Replicated> Replica for Handle<M> {
+    type Machine = M;
+
+    fn handle(&self) -> &Self {
+        self
+    }
 }
 
 struct Running<S: Server>(BTreeMap<u64, S>);
@@ -37,7 +50,7 @@ impl<S: Server> Drop for Running<S> {
     /// Does not wait, because a server that has lost its quorum takes seconds to shut down.
     fn drop(&mut self) {
         for server in self.0.values() {
-            await_in_background(server.stop());
+            Task::spawn(server.stop());
         }
     }
 }
@@ -86,10 +99,39 @@ impl<S: Server> Servers<S> {
     /// The servers stop concurrently, because each may wait for peers that are already down.
     pub(crate) fn try_stop(&mut self, ids: &[u64]) -> Result<()> {
         let servers: Vec<_> = ids.iter().map(|id| self.running.0.remove(id).unwrap()).collect();
-        let stops: Vec<_> = servers.iter().map(Server::stop).map(await_in_background).collect();
+        let stops: Vec<_> = servers.iter().map(Server::stop).map(Task::spawn).collect();
 
-        let results: Vec<_> = stops.into_iter().map(|stop| stop.join().unwrap()).collect();
+        let results: Vec<_> = stops.into_iter().map(Task::join).collect();
         results.into_iter().collect()
+    }
+}
+
+impl<S: Replica> Servers<S> {
+    /// Returns the handle of the replica on the server `id`.
+    pub(crate) fn server(&self, id: u64) -> Handle<S::Machine> {
+        self[id].handle().clone()
+    }
+
+    /// Returns the voters and learners, with the leader first.
+    pub(crate) fn members(&self) -> Vec<NodeId> {
+        self.first().handle().admin().members().wait().unwrap()
+    }
+
+    pub(crate) fn leader(&self) -> u64 {
+        self.members()[0].0
+    }
+
+    /// Returns the report of the replica on the server `id`, if the replica responds.
+    pub(crate) fn status(&self, id: u64) -> Option<NodeStatus> {
+        let servers = self.server(id).admin().status().timeout(STATUS_TIMEOUT).wait().ok()?;
+        servers.into_iter().find(|server| server.id == NodeId(id))?.status.ok()
+    }
+
+    #[track_caller]
+    pub(crate) fn await_health(&self, id: u64, health: Health) {
+        wait_until(&format!("the health of n{id} was {health:?}"), || {
+            self.server(id).health().wait().is_ok_and(|found| found == health)
+        });
     }
 }
 

@@ -1,31 +1,73 @@
 //! The addresses and directories of a cluster, which outlast its servers.
 
 use std::{
-    collections::BTreeMap, mem, net::TcpListener, path::PathBuf, sync::Mutex, thread,
+    collections::BTreeMap,
+    env, mem,
+    net::TcpListener,
+    path::PathBuf,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    thread,
     time::Duration,
 };
 
-use raft_runtime::{ClientConfig, Config, Maintenance, transport::InProcess};
+use raft_runtime::{ClientConfig, Config, Maintenance, engine::VirtualTime};
 use tempfile::TempDir;
 
-use super::{LINK_TIMEOUT, LONG_TIMEOUT, bind};
+use super::{
+    LINK_TIMEOUT, LONG_TIMEOUT, bind,
+    local::{Local, SharedListener},
+    time::enter_virtual_time,
+};
 
 /// An upper bound on the time that a server takes to shut down.
 const SHUTDOWN_TIME: Duration = Duration::from_secs(10);
 
-/// The way in which the servers of a site reach each other.
+/// The way in which the servers of a site reach each other, and the time in which they run.
+///
+/// In virtual time, all servers and clients run on the thread of the test, and only while the test
+/// waits for a call or in a function of the harness. Such a test must not use `std::thread` or
+/// sockets, and its state machines and file systems must not block.
 #[derive(Clone, Copy)]
 pub(crate) enum Network {
     /// TCP on loopback. A stopped server is silent, like a host without power, so its peers wait for
     /// a timeout when they shut down or are recovered.
     Sockets,
-    /// [`InProcess`], in which server 1 has the address `n1`. A stopped server refuses connections.
+    /// Streams in memory. Server 1 has the address `n1`, and a stopped server refuses connections.
     InProcess,
+    /// Like [`Network::Sockets`], but in virtual time and with streams in memory.
+    VirtualSockets,
+    /// Like [`Network::InProcess`], but in virtual time.
+    Virtual,
+}
+
+impl Network {
+    /// Returns the counterpart in real time if the environment variable `REAL_TIME` is set.
+    fn or_real_if_requested(self) -> Self {
+        match (self, env::var_os("REAL_TIME")) {
+            (Self::VirtualSockets, Some(_)) => Self::Sockets,
+            (Self::Virtual, Some(_)) => Self::InProcess,
+            _ => self,
+        }
+    }
 }
 
 enum Links {
     Sockets(Ports),
-    InProcess(InProcess),
+    /// A network, and the listener of each server, which stays bound while the server is down.
+    Silent(Local, Mutex<BTreeMap<u64, SharedListener>>),
+    Refusing(Local),
+}
+
+impl Links {
+    fn local(&self) -> Option<&Local> {
+        match self {
+            Self::Sockets(_) => None,
+            Self::Silent(network, _) | Self::Refusing(network) => Some(network),
+        }
+    }
 }
 
 /// The socket of each server. It stays bound while the server is down, so that no other test gets
@@ -52,8 +94,11 @@ impl Drop for Ports {
 
 /// A place for any number of servers, of which those with the lowest ids are the initial members.
 pub(crate) struct Site {
+    /// Is dropped first, so that the servers in virtual time end before their directories are deleted.
+    _time: Option<Arc<VirtualTime>>,
     size: u64,
     links: Links,
+    outsiders: AtomicU64,
     settings: Vec<fn(Config) -> Config>,
     directory: TempDir,
 }
@@ -61,11 +106,23 @@ pub(crate) struct Site {
 impl Site {
     /// Creates a site whose initial members have the ids 1 to `size`.
     pub(crate) fn new(size: u64, network: Network) -> Self {
+        let network = network.or_real_if_requested();
+        let is_virtual = matches!(network, Network::VirtualSockets | Network::Virtual);
+        assert!(is_virtual || VirtualTime::current().is_none(), "the test is in virtual time");
+
         let links = match network {
             Network::Sockets => Links::Sockets(Ports::default()),
-            Network::InProcess => Links::InProcess(InProcess::new()),
+            Network::VirtualSockets => Links::Silent(Local::default(), Mutex::default()),
+            Network::InProcess | Network::Virtual => Links::Refusing(Local::default()),
         };
-        Self { size, links, settings: Vec::new(), directory: TempDir::new().unwrap() }
+        Self {
+            _time: is_virtual.then(enter_virtual_time),
+            size,
+            links,
+            outsiders: AtomicU64::new(0),
+            settings: Vec::new(),
+            directory: TempDir::new().unwrap(),
+        }
     }
 
     /// Applies `settings` to the configuration of every server.
@@ -77,7 +134,13 @@ impl Site {
     pub(crate) fn address(&self, id: u64) -> String {
         match &self.links {
             Links::Sockets(ports) => ports.listener(id).local_addr().unwrap().to_string(),
-            Links::InProcess(_) => format!("n{id}"),
+            Links::Silent(network, listeners) => {
+                let address = format!("n{id}");
+                let mut listeners = listeners.lock().unwrap();
+                listeners.entry(id).or_insert_with(|| SharedListener::bind(network, &address));
+                address
+            }
+            Links::Refusing(_) => format!("n{id}"),
         }
     }
 
@@ -92,9 +155,8 @@ impl Site {
         ports.0.lock().unwrap().remove(&id);
     }
 
-    pub(crate) fn transport(&self) -> InProcess {
-        let Links::InProcess(transport) = &self.links else { panic!("the site uses sockets") };
-        transport.clone()
+    pub(crate) fn transport(&self) -> Local {
+        self.links.local().expect("the site uses sockets").clone()
     }
 
     /// Returns a path in the temporary directory that also holds the data directories.
@@ -115,13 +177,24 @@ impl Site {
     /// Configures the server `id` without peers and without a data directory.
     pub(crate) fn bare_config(&self, id: u64) -> Config {
         let config = Config::new().id(id).call_timeout(LONG_TIMEOUT);
+        let address = self.address(id);
         let config = match &self.links {
             Links::Sockets(ports) => config.listener(ports.listener(id)),
-            Links::InProcess(transport) => {
-                config.transport(transport.clone()).listen(self.address(id))
+            Links::Silent(network, listeners) => {
+                let listener = listeners.lock().unwrap()[&id].clone();
+                config.transport(network.clone()).listener(listener)
             }
+            Links::Refusing(network) => config.transport(network.clone()).listen(address),
         };
         self.settings.iter().fold(config, |config, settings| settings(config))
+    }
+
+    /// Configures a server at a new address, without any of the site's settings.
+    pub(crate) fn outsider(&self, id: u64) -> Config {
+        let config = Config::new().id(id);
+        let Some(network) = self.links.local() else { return config.listen("127.0.0.1:0") };
+        let number = self.outsiders.fetch_add(1, Relaxed);
+        config.transport(network.clone()).listen(format!("outsider{number}"))
     }
 
     /// Configures an initial member, or a later one that joins through server 1.
@@ -137,19 +210,23 @@ impl Site {
 
     /// Configures a client that knows only the address of the server `id`.
     pub(crate) fn client_config(&self, id: u64) -> ClientConfig {
+        self.default_client_config(id).link_timeout(LINK_TIMEOUT).call_timeout(LONG_TIMEOUT)
+    }
+
+    /// Like [`Site::client_config`], with the default timeouts.
+    pub(crate) fn default_client_config(&self, id: u64) -> ClientConfig {
         let config = ClientConfig::new([self.address(id)]);
-        let config = config.link_timeout(LINK_TIMEOUT).call_timeout(LONG_TIMEOUT);
-        match &self.links {
-            Links::Sockets(_) => config,
-            Links::InProcess(transport) => config.transport(transport.clone()),
+        match self.links.local() {
+            None => config,
+            Some(network) => config.transport(network.clone()),
         }
     }
 
     /// Returns settings with which a recovery can reach the running servers.
     pub(crate) fn maintenance(&self) -> Maintenance {
-        match &self.links {
-            Links::Sockets(_) => Maintenance::new(),
-            Links::InProcess(transport) => Maintenance::new().transport(transport.clone()),
+        match self.links.local() {
+            None => Maintenance::new(),
+            Some(network) => Maintenance::new().transport(network.clone()),
         }
     }
 }

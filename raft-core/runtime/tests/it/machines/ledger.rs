@@ -26,6 +26,8 @@ pub(crate) enum Command {
 pub(crate) enum Query {
     Total,
     Present,
+    /// Counts the sessions whose end the state machine has seen.
+    Ended,
     Fail,
     Panic,
     PanicInScope,
@@ -38,6 +40,7 @@ pub(crate) type Ledger = Account<1>;
 pub(crate) struct Account<const VERSION: u32 = 2> {
     total: u64,
     present: BTreeSet<SessionId>,
+    ended: u64,
     reset_at_ns: Option<u64>,
 }
 
@@ -65,6 +68,7 @@ impl<const VERSION: u32> Machine for Account<VERSION> {
         match query {
             Query::Total | Query::Fail | Query::PanicInScope => self.total,
             Query::Present => self.present.len() as u64,
+            Query::Ended => self.ended,
             Query::Panic => panic!("this panic is part of the test"),
         }
     }
@@ -78,6 +82,7 @@ impl<const VERSION: u32> Machine for Account<VERSION> {
 
     fn session_ended(&mut self, _: &Applying, session: SessionId) {
         self.present.remove(&session);
+        self.ended += 1;
     }
 
     fn replicated_deadline_ns(&self) -> Option<u64> {

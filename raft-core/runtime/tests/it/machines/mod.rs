@@ -2,5 +2,6 @@
 
 mod hooked;
 pub(crate) mod ledger;
+pub(crate) mod texts;
 
 pub(crate) use self::hooked::Hooked;

@@ -2,8 +2,10 @@
 
 use raft_runtime::{Config, Error, Handle, Never, ReadLevel, Runtime, connect, start};
 
-use super::texts::{Query, Texts, store};
-use crate::harness::{LONG_TIMEOUT, Network, Site, single, wait_until};
+use crate::{
+    harness::{LONG_TIMEOUT, Network, Site, single, wait_until},
+    machines::texts::{Query, Texts, store},
+};
 
 const MIB: usize = 1 << 20;
 

@@ -22,12 +22,11 @@ use raft_runtime::{
     ClientConfig, Handle, Runtime, connect, connect_with, engine::handshake, start,
 };
 
-use super::{
-    metric,
-    relay::Relays,
-    texts::{Command, Query, Texts, store, together},
+use super::{metric, relay::Relays};
+use crate::{
+    harness::{LONG_TIMEOUT, Network, Site, bind, single, together, wait_until},
+    machines::texts::{Command, Query, Texts, store},
 };
-use crate::harness::{LONG_TIMEOUT, Network, Site, bind, single, wait_until};
 
 const LARGE: usize = 400_000;
 

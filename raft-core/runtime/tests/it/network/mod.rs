@@ -7,7 +7,6 @@ mod load;
 mod relay;
 mod settings;
 mod slow;
-mod texts;
 
 use std::{
     io::{Read, Write},

@@ -17,11 +17,11 @@ use raft_runtime::{
     ClientConfig, Config, Error, Handle, Never, Observer, Runtime, connect_with, start,
 };
 
-use super::{
-    metric,
-    texts::{Query, Texts, store},
+use super::metric;
+use crate::{
+    harness::{LONG_TIMEOUT, Network, Servers, Site, single, wait_until},
+    machines::texts::{Query, Texts, store},
 };
-use crate::harness::{LONG_TIMEOUT, Network, Servers, Site, single, wait_until};
 
 const MILLISECOND_NS: u64 = 1_000_000;
 
@@ -42,7 +42,7 @@ struct Cluster {
 impl Cluster {
     fn start(election_ms: u64) -> Self {
         let mut cluster = Self {
-            servers: Servers::on(Site::new(3, Network::Sockets)),
+            servers: Servers::on(Site::new(3, Network::VirtualSockets)),
             election_ms: Arc::default(),
         };
         cluster.restart([Some(election_ms); 3]);
@@ -113,7 +113,7 @@ fn only_a_changed_configuration_overrides_an_operator() {
 
 #[test]
 fn a_named_group_follows_each_change_of_the_configuration_and_no_mere_restart() {
-    let site = Site::new(1, Network::Sockets);
+    let site = Site::new(1, Network::VirtualSockets);
     let run = |election_ms, calls: &dyn Fn(&Handle<Texts>)| {
         let config = site.config(1).election_timeout(Duration::from_millis(election_ms));
         let host = Runtime::start(config).unwrap();
@@ -133,7 +133,7 @@ fn a_named_group_follows_each_change_of_the_configuration_and_no_mere_restart() 
 
 #[test]
 fn a_leader_that_was_down_during_an_operators_change_adopts_a_later_configuration() {
-    let site = Site::new(3, Network::Sockets);
+    let site = Site::new(3, Network::VirtualSockets);
     let start = |id, election_ms| {
         let config = site.config(id).election_timeout(Duration::from_millis(election_ms));
         let host = Runtime::start(config).unwrap();

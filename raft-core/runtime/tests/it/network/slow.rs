@@ -10,8 +10,10 @@ use std::{
 
 use raft_runtime::{ClientConfig, Error, Handle, Never, Runtime, connect, start};
 
-use super::texts::{Query, Texts, store, together};
-use crate::harness::{LONG_TIMEOUT, Network, Site, single, wait_until};
+use crate::{
+    harness::{LONG_TIMEOUT, Network, Site, single, together, wait_until},
+    machines::texts::{Query, Texts, store},
+};
 
 /// The shared counter and switch of the replicas that it creates.
 #[derive(Default)]

@@ -26,8 +26,13 @@ fn frequent_checkpoints(config: Config) -> Config {
 }
 
 impl Cluster {
+    /// Creates a cluster in virtual time.
     pub(crate) fn new(initial: u64) -> Self {
-        let site = Site::new(initial, Network::Sockets).with(quick_elections).with(quick_links);
+        Self::new_in(Network::VirtualSockets, initial)
+    }
+
+    pub(crate) fn new_in(network: Network, initial: u64) -> Self {
+        let site = Site::new(initial, network).with(quick_elections).with(quick_links);
         Self { site: site.with(frequent_checkpoints), disks: Default::default() }
     }
 

@@ -8,7 +8,7 @@ use std::{
 use raft_runtime::{Comparison, Health, NodeId, NotCompared, start_on_disk};
 
 use super::cluster::{Cluster, Server, add, await_total};
-use crate::harness::until;
+use crate::harness::{Network, until};
 
 /// Starts a server that commits only for comparisons.
 fn start(cluster: &Cluster, id: u64) -> Server {
@@ -29,7 +29,7 @@ fn compare_all(server: &Server) -> Comparison {
 
 #[test]
 fn databases_agree_under_load_and_a_server_resumes_from_the_commit_of_a_comparison() {
-    let cluster = Cluster::new(3);
+    let cluster = Cluster::new_in(Network::Sockets, 3);
     let [first, second, third] = [1, 2, 3].map(|id| start(&cluster, id));
     compare_all(&first);
 
@@ -107,7 +107,7 @@ fn a_changed_database_is_found_by_default_and_the_check_keeps_the_others_intact(
 
 #[test]
 fn a_slow_export_delays_neither_writes_nor_the_result() {
-    let cluster = Cluster::new(3);
+    let cluster = Cluster::new_in(Network::Sockets, 3);
     let [first, _second, third] = [1, 2, 3].map(|id| start(&cluster, id));
     compare_all(&first);
 

@@ -1,6 +1,6 @@
 //! State machines on disk in a host with many groups.
 
-use std::{thread, time::Duration};
+use std::time::Duration;
 
 use raft_runtime::{DatabaseError, Error, GroupConfig, Runtime};
 
@@ -8,6 +8,7 @@ use super::{
     cluster::{Cluster, INTERVAL, add},
     total::Disk,
 };
+use crate::harness::Task;
 
 #[test]
 fn a_failed_database_stops_only_its_group_which_reopens_from_its_checkpoint() {
@@ -43,15 +44,14 @@ fn a_group_that_returns_to_a_drained_host_overwrites_its_old_database() {
 
     for (from, to) in [(0, 1), (1, 0)] {
         add(&group, 3 * INTERVAL);
-        let drained = hosts[from].clone();
-        let drain = thread::spawn(move || drained.drain(drained.node().unwrap()).wait());
+        let drain = Task::spawn(hosts[from].drain(hosts[from].node().unwrap()));
 
         assert_eq!(
             hosts[to].wanted_groups().timeout(Duration::from_secs(30)).wait().unwrap(),
             ["a"]
         );
         group = hosts[to].group_on_disk("a", disks[to].open()).unwrap();
-        drain.join().unwrap().unwrap();
+        drain.join().unwrap();
     }
     assert_eq!(group.read(()).wait().unwrap(), 6 * INTERVAL);
 }

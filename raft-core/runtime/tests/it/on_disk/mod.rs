@@ -1,4 +1,4 @@
-//! Tests of state machines on disk, against servers on loopback sockets and real files.
+//! Tests of state machines on disk, against real servers with real files.
 
 mod cluster;
 mod comparison;

@@ -74,16 +74,27 @@ fn check_failure(count: u64, call: usize, panics: bool) {
 }
 
 #[test]
+fn a_server_starts_with_its_state_after_a_backup_has_failed() {
+    check_failures(5);
+}
+
+#[test]
+#[ignore = "fails every operation of the database; .ci/nightly/runtime runs it"]
 fn a_server_starts_with_its_state_wherever_a_backup_has_failed() {
+    check_failures(1);
+}
+
+/// Makes every `step`-th operation of a backup fail, counted from the last one.
+fn check_failures(step: usize) {
     for (count, panics) in [(2, false), (2 * INTERVAL, false), (2 * INTERVAL, true)] {
         let cluster = stopped(count);
         back_up_failing(&cluster, usize::MAX).unwrap();
         let calls = cluster.disk(1).lock().calls.len();
         assert_eq!(restored_total(&cluster), count);
 
-        // The cases mostly wait for their servers.
+        // In real time, the cases mostly wait for their servers.
         std::thread::scope(|scope| {
-            for call in 0..calls {
+            for call in (0..calls).rev().step_by(step) {
                 scope.spawn(move || check_failure(count, call, panics));
             }
         });

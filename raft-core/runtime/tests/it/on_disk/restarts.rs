@@ -2,11 +2,7 @@
 
 use std::{fs, path::Path};
 
-use raft_runtime::{
-    DatabaseError, Error, Maintenance, NodeId, Plain,
-    machines::{Counter, Kv},
-    start_on_disk,
-};
+use raft_runtime::{DatabaseError, Error, Maintenance, NodeId, machines::Kv, start_on_disk};
 
 use super::cluster::{Cluster, INTERVAL, add, await_total};
 
@@ -56,7 +52,7 @@ fn a_database_that_is_empty_outdated_or_corrupt_is_rejected() {
     assert!(matches!(database_error(start_from(None)), DatabaseError::Missing { .. }));
     assert!(matches!(database_error(start_from(old)), DatabaseError::Outdated { .. }));
     assert_eq!(database_error(start_from(corrupt)), DatabaseError::Corrupt);
-    let in_memory = raft_runtime::start_with_format(cluster.config(1), Plain(Counter::default()));
+    let in_memory = raft_runtime::start_with_format(cluster.config(1), Kv::default());
     assert_eq!(database_error(in_memory), DatabaseError::NotOnDisk);
 
     let server = start_from(newest).unwrap();

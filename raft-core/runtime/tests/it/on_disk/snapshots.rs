@@ -8,11 +8,11 @@ use super::{
     cluster::{Cluster, INTERVAL, add, await_total},
     recorded::{Event, Recorded},
 };
-use crate::harness::until;
+use crate::harness::{Network, until};
 
 #[test]
 fn a_new_member_gets_an_export_while_writes_continue() {
-    let cluster = Cluster::new(1);
+    let cluster = Cluster::new_in(Network::Sockets, 1);
     let first = cluster.start_with(3 * INTERVAL);
     assert_eq!(cluster.disk(1).count("export"), 0);
     let (release, gate) = channel();

@@ -2,9 +2,8 @@
 
 use std::{collections::BTreeMap, fs, ops::Deref, path::PathBuf, time::Duration};
 
-use raft_core::NodeId;
 use raft_runtime::{
-    Config, Handle, Health, NodeStatus, ReadLevel, Result,
+    Config, Handle, Health, ReadLevel, Result,
     store::{Files, Redb},
 };
 
@@ -37,14 +36,22 @@ pub(crate) fn lose_manifest(cluster: &Cluster<impl Subject>, id: u64) {
 }
 
 impl<M: Subject> Cluster<M> {
-    /// Creates a cluster whose servers are not running yet.
+    /// Creates a cluster in virtual time, whose servers are not running yet.
     pub(crate) fn new(kind: Kind) -> Self {
-        let servers = Servers::on(Site::new(3, Network::InProcess));
+        Self::new_in(Network::Virtual, kind)
+    }
+
+    pub(crate) fn new_in(network: Network, kind: Kind) -> Self {
+        let servers = Servers::on(Site::new(3, network));
         Self { servers, kind, written: 0, snapshot_entries: 16 }
     }
 
     pub(crate) fn running(kind: Kind, writes: u32) -> Self {
-        let mut cluster = Self::new(kind);
+        Self::running_in(Network::Virtual, kind, writes)
+    }
+
+    pub(crate) fn running_in(network: Network, kind: Kind, writes: u32) -> Self {
+        let mut cluster = Self::new_in(network, kind);
         cluster.start(&[1, 2, 3]);
         cluster.write(writes);
         cluster.wait_until_healed();
@@ -95,17 +102,8 @@ impl<M: Subject> Cluster<M> {
         ids.iter().for_each(|id| self.servers.stop(*id));
     }
 
-    pub(crate) fn server(&self, id: u64) -> &Handle<M> {
-        &self.servers[id]
-    }
-
     pub(crate) fn health(&self, id: u64) -> Health {
         self.server(id).health().wait().unwrap()
-    }
-
-    pub(crate) fn status(&self, id: u64) -> Option<NodeStatus> {
-        let all = self.server(id).admin().status().timeout(Duration::from_secs(1)).wait().ok()?;
-        all.into_iter().find(|server| server.id == NodeId(id))?.status.ok()
     }
 
     /// Appends the next `count` numbers through the running server with the lowest id.
@@ -163,9 +161,9 @@ impl<M: Subject> Cluster<M> {
 }
 
 impl<M: Subject> Deref for Cluster<M> {
-    type Target = Site;
+    type Target = Servers<Handle<M>>;
 
-    fn deref(&self) -> &Site {
+    fn deref(&self) -> &Self::Target {
         &self.servers
     }
 }

@@ -8,13 +8,12 @@ use std::{
 
 use raft_core::{ConfigAction, ConfigChange, NodeId, Role};
 use raft_runtime::{Error, Health, ReadLevel, Recorder};
-use tokio::task::JoinSet;
 
 use super::{
     cluster::{Cluster, ELECTION_TIMEOUT, Kind},
     list::{List, Subject},
 };
-use crate::harness::wait_until;
+use crate::harness::{Task, sleep, together, wait_until};
 
 fn without_snapshots(writes: u32) -> Cluster<List> {
     let mut cluster = Cluster::new(Kind::Files);
@@ -155,10 +154,10 @@ fn a_leader_that_can_neither_send_nor_drop_an_entry_steps_down() {
     cluster.stop(&[2, 3]);
     let brief = Duration::from_millis(300);
     let write = cluster.server(1).write((99, "x".repeat(300))).timeout(brief);
-    let write = std::thread::spawn(|| write.wait());
-    std::thread::sleep(Duration::from_millis(30));
+    let write = Task::spawn(write);
+    sleep(Duration::from_millis(30));
     cluster.server(1).admin().remove(3).timeout(brief).wait().unwrap_err();
-    write.join().unwrap().unwrap_err();
+    write.join().unwrap_err();
     cluster.stop(&[1]);
 
     corrupt_newest_write(&cluster, 1);
@@ -251,11 +250,9 @@ fn an_only_member_starts_if_the_corrupt_entry_was_saved_with_entries_after_the_s
     cluster.write(1);
 
     // Concurrent writes share a record, in the middle of which the snapshot becomes due.
-    let write = |number| cluster.server(1).write((number, "x".repeat(300))).into_future();
-    let executor = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let replies =
-        executor.block_on(async { JoinSet::from_iter((2..=24).map(write)).join_all().await });
-    replies.into_iter().for_each(Result::unwrap);
+    let server = cluster.server(1);
+    let writes = (2..=24).map(|number| server.write((number, "x".repeat(300))));
+    together(writes).for_each(Result::unwrap);
     let list = cluster.server(1).read(()).wait().unwrap();
     assert_eq!(list.len(), 25);
     cluster.stop(&[1]);

@@ -1,6 +1,6 @@
 //! A removed host does not take a named group back from the host that has replaced it.
 
-use std::{fs, thread::sleep};
+use std::fs;
 
 use raft_runtime::{GroupConfig, Handle, Health, Runtime};
 
@@ -9,7 +9,7 @@ use super::{
     list::List,
     steps::{Configure, JOIN, PLAIN, REPAIRED},
 };
-use crate::harness::wait_until;
+use crate::harness::{sleep, wait_until};
 
 fn start_host(cluster: &Cluster<List>, id: u64, configure: Configure) -> Runtime {
     Runtime::start(configure(cluster.config(id))).unwrap()

@@ -1,6 +1,6 @@
 //! Repairs of a server whose file `MEMBERS` has gone back to an earlier version.
 
-use std::{fs, thread::sleep};
+use std::fs;
 
 use raft_core::{ConfigAction, ConfigChange, NodeId};
 
@@ -8,11 +8,12 @@ use super::{
     cluster::{Cluster, ELECTION_TIMEOUT, Kind, lose_manifest},
     list::List,
     steps::{
-        AUTO_JOIN, JOIN, PLAIN, REPAIRED, assert_heals_as_voter, assert_stays_out, configuration,
-        remove, start, start_as_stuck_learner, stop_before_addition,
+        AUTO_JOIN, JOIN, PLAIN, REPAIRED, assert_heals_as_voter, assert_stays_out,
+        cluster_for_gate, configuration, remove, start, start_as_stuck_learner,
+        stop_before_addition,
     },
 };
-use crate::harness::wait_until;
+use crate::harness::{sleep, wait_until};
 
 fn demote(cluster: &Cluster<List>) {
     let action = ConfigAction::Demote { node: REPAIRED };
@@ -44,7 +45,7 @@ fn roll_back_members(cluster: &mut Cluster<List>, steps: impl FnOnce(&mut Cluste
 
 #[test]
 fn an_outdated_record_does_not_undo_a_removal() {
-    let mut cluster = Cluster::running(Kind::Files, 40);
+    let mut cluster = cluster_for_gate();
     roll_back_members(&mut cluster, |cluster| stop_before_addition(cluster, PLAIN));
     remove(&cluster);
     start(&mut cluster, JOIN);
@@ -53,7 +54,7 @@ fn an_outdated_record_does_not_undo_a_removal() {
 
 #[test]
 fn a_voter_whose_record_goes_back_before_its_addition_gets_its_vote() {
-    let mut cluster = Cluster::running(Kind::Files, 40);
+    let mut cluster = cluster_for_gate();
     roll_back_members(&mut cluster, |cluster| stop_before_addition(cluster, PLAIN));
     start(&mut cluster, PLAIN);
     assert_heals_as_voter(&cluster);
@@ -142,7 +143,7 @@ fn a_voter_whose_lost_record_comes_back_gets_its_vote() {
 
 #[test]
 fn auto_join_does_not_promote_a_learner_whose_record_goes_back() {
-    let mut cluster = Cluster::running(Kind::Files, 40);
+    let mut cluster = cluster_for_gate();
     roll_back_members(&mut cluster, |cluster| {
         demote(cluster);
         stop_before_addition(cluster, AUTO_JOIN);
@@ -156,7 +157,7 @@ fn auto_join_does_not_promote_a_learner_whose_record_goes_back() {
 
 #[test]
 fn a_voter_whose_record_goes_back_to_its_repair_as_a_learner_gets_its_vote() {
-    let mut cluster = Cluster::running(Kind::Files, 40);
+    let mut cluster = cluster_for_gate();
     demote(&cluster);
     stop_before_addition(&mut cluster, PLAIN);
     roll_back_members(&mut cluster, |cluster| {

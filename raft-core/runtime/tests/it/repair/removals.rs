@@ -1,6 +1,6 @@
 //! A repair does not undo an operator's removal.
 
-use std::{fs, thread::sleep};
+use std::fs;
 
 use raft_core::{ConfigAction, ConfigChange, ConfigExpect};
 use raft_runtime::Health;
@@ -10,11 +10,11 @@ use super::{
     list::List,
     steps::{
         AUTO_JOIN, Configure, JOIN, PLAIN, REPAIRED, assert_heals_as_voter, assert_stays_out,
-        configuration, remove, repair_up_to_gate, start, start_as_stuck_learner,
+        cluster_for_gate, configuration, remove, repair_up_to_gate, start, start_as_stuck_learner,
         stop_before_addition,
     },
 };
-use crate::harness::wait_until;
+use crate::harness::{sleep, wait_until};
 
 /// Returns a cluster in which a repair has added the new disk of node 3, which cannot catch up.
 fn half_repaired(configure: Configure) -> Cluster<List> {
@@ -153,7 +153,7 @@ fn an_old_removal_does_not_end_a_later_repair() {
 #[test]
 fn a_server_that_is_removed_while_it_sets_its_files_aside_stays_out() {
     for configure in [PLAIN, JOIN, AUTO_JOIN] {
-        let mut cluster = Cluster::running(Kind::Files, 40);
+        let mut cluster = cluster_for_gate();
         let gate = repair_up_to_gate(&mut cluster, configure);
         remove(&cluster);
         gate.release();
@@ -163,7 +163,7 @@ fn a_server_that_is_removed_while_it_sets_its_files_aside_stays_out() {
 
 #[test]
 fn a_server_that_is_removed_before_its_addition_returns_only_with_auto_join() {
-    let mut cluster = Cluster::running(Kind::Files, 40);
+    let mut cluster = cluster_for_gate();
     stop_before_addition(&mut cluster, PLAIN);
     remove(&cluster);
 
@@ -179,7 +179,7 @@ fn a_server_that_is_removed_before_its_addition_returns_only_with_auto_join() {
 
 #[test]
 fn the_removal_of_a_non_member_ends_its_repair() {
-    let mut cluster = Cluster::running(Kind::Files, 40);
+    let mut cluster = cluster_for_gate();
     remove(&cluster);
     let gate = repair_up_to_gate(&mut cluster, AUTO_JOIN);
     remove(&cluster);
@@ -189,7 +189,7 @@ fn the_removal_of_a_non_member_ends_its_repair() {
 
 #[test]
 fn the_late_copy_of_a_removal_does_not_end_a_later_repair() {
-    let mut cluster = Cluster::<List>::running(Kind::Files, 40);
+    let mut cluster = cluster_for_gate();
     let base = cluster.server(1).admin().configuration().wait().unwrap().index;
     remove(&cluster);
     let gate = repair_up_to_gate(&mut cluster, AUTO_JOIN);

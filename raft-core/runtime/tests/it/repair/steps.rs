@@ -6,21 +6,21 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
-    thread::sleep,
 };
 
 use raft_core::{Configuration, NodeId};
 use raft_runtime::{
     Config, Health,
+    engine::VirtualTime,
     store::{Fs, FsFile, FsLock, OsFs},
 };
 
 use super::{
-    cluster::{Cluster, ELECTION_TIMEOUT, lose_manifest},
+    cluster::{Cluster, ELECTION_TIMEOUT, Kind, lose_manifest},
     list::List,
     space::Full,
 };
-use crate::harness::wait_until;
+use crate::harness::{Network, sleep, wait_until};
 
 pub(crate) const REPAIRED: NodeId = NodeId(3);
 
@@ -94,6 +94,11 @@ impl Fs for Gate {
     }
 }
 
+/// Returns a running cluster in real time, because a [`Gate`] blocks a thread of its server.
+pub(crate) fn cluster_for_gate() -> Cluster<List> {
+    Cluster::running_in(Network::InProcess, Kind::Files, 40)
+}
+
 pub(crate) fn configuration(cluster: &Cluster<List>) -> Configuration {
     cluster.server(1).admin().configuration().wait().unwrap().configuration
 }
@@ -115,6 +120,7 @@ pub(crate) fn repair_up_to_gate(cluster: &mut Cluster<List>, configure: Configur
 
 /// Starts the damaged node 3, and blocks its repair when it sets the files aside.
 pub(crate) fn start_up_to_gate(cluster: &mut Cluster<List>, configure: Configure) -> Arc<Gate> {
+    assert!(VirtualTime::current().is_none(), "a gate needs `cluster_for_gate`");
     let dir = OsFs::new(cluster.data(3)).unwrap();
     let gate = Arc::new(Gate { dir, is_reached: false.into(), is_open: false.into() });
     let config = cluster.config_without_directory(3).fs(gate.clone());

@@ -1,6 +1,6 @@
 //! A removed server does not take its id back from the server that has replaced it.
 
-use std::{fs, thread::sleep};
+use std::fs;
 
 use raft_core::{ConfigAction, ConfigChange, Incarnation};
 use raft_runtime::Health;
@@ -10,10 +10,10 @@ use super::{
     list::List,
     steps::{
         AUTO_JOIN, Configure, JOIN, PLAIN, REPAIRED, assert_heals_as_voter, assert_stays_out,
-        configuration, remove, start, start_up_to_gate,
+        cluster_for_gate, configuration, remove, start, start_up_to_gate,
     },
 };
-use crate::harness::wait_until;
+use crate::harness::{sleep, wait_until};
 
 /// The stopped server that has taken the id of node 3.
 struct Successor {
@@ -280,7 +280,7 @@ fn an_older_spare_that_was_never_added_joins_after_damage() {
 /// Returns a cluster in which a removal has ended a repair of node 3, but names an earlier server's
 /// disk. Also returns the files of a spare that is older than the removed server.
 fn removed_while_unlisted() -> (Cluster<List>, Contents) {
-    let mut cluster = Cluster::running(Kind::Files, 40);
+    let mut cluster = cluster_for_gate();
     cluster.stop(&[3]);
     let spare = try_to_join(&mut cluster);
     try_to_join(&mut cluster);
@@ -317,7 +317,7 @@ fn a_server_that_was_removed_while_it_was_not_listed_does_not_displace_an_older_
 
 #[test]
 fn a_server_that_was_removed_during_a_repair_without_its_record_does_not_displace_its_successor() {
-    let mut cluster = Cluster::running(Kind::Files, 40);
+    let mut cluster = cluster_for_gate();
     cluster.stop(&[3]);
     fs::remove_file(cluster.data(3).join("MEMBERS")).unwrap();
     lose_manifest(&cluster, 3);
@@ -357,7 +357,9 @@ fn a_removed_server_does_not_get_the_role_that_its_successor_has_claimed() {
 #[test]
 fn a_role_that_was_granted_after_a_removal_survives_a_lost_or_outdated_record() {
     for is_record_lost in [false, true] {
-        let mut cluster = without_node_3();
+        let mut cluster = cluster_for_gate();
+        cluster.stop(&[3]);
+        remove(&cluster);
         let earlier = cluster.contents(3);
 
         // Without a quorum, node 1 records the claim, but cannot add the new disk.

@@ -4,18 +4,17 @@ use std::{
     io,
     sync::Arc,
     task::{Context, Poll},
-    thread,
     time::Duration,
 };
 
 use raft_runtime::{
-    ClientConfig, Config, Error, Handle, Health, NodeId, ReadLevel, Runtime, connect_with, start,
+    Config, Error, Handle, Health, NodeId, ReadLevel, Runtime, connect_with, start,
     store::MemoryFs,
-    transport::{Connection, InProcess, Listener, Transport},
+    transport::{Connection, Listener, Transport},
 };
 
 use super::{Queue, enqueue};
-use crate::harness::wait_until;
+use crate::harness::{Network, Site, sleep, wait_until};
 
 const PEERS: [(u64, &str); 3] = [(1, "n1"), (2, "n2"), (3, "n3")];
 const SHORT: Duration = Duration::from_secs(1);
@@ -34,16 +33,19 @@ impl Listener for Remote {
 }
 
 /// Servers that appear to be on separate hosts, and keep their volumes across restarts.
-#[derive(Default)]
 struct Hosts {
-    network: InProcess,
+    site: Site,
     volumes: [Arc<MemoryFs>; 6],
 }
 
 impl Hosts {
+    fn new() -> Self {
+        Self { site: Site::new(3, Network::Virtual), volumes: Default::default() }
+    }
+
     fn config(&self, id: u64) -> Config {
-        let listener = Remote(self.network.listen(&format!("n{id}")).unwrap());
-        let config = Config::new().id(id).listener(listener).transport(self.network.clone());
+        let listener = Remote(self.site.transport().listen(&self.site.address(id)).unwrap());
+        let config = Config::new().id(id).listener(listener).transport(self.site.transport());
         config.fs(self.volumes[id as usize].clone()).call_timeout(Duration::from_secs(60))
     }
 
@@ -84,11 +86,11 @@ fn assert_outside(server: &Handle<Queue>, reason: &str) {
 
 #[test]
 fn a_cluster_on_several_hosts_needs_init_once() {
-    let hosts = Hosts::default();
+    let hosts = Hosts::new();
     let servers = [1, 2, 3].map(|id| hosts.start_initial(id));
     assert_outside(&servers[0], "run the command `init`");
 
-    let client = ClientConfig::new(["n2"]).transport(hosts.network.clone());
+    let client = hosts.site.default_client_config(2);
     let client = connect_with::<Queue>(client.call_timeout(Duration::from_secs(60))).unwrap();
     assert!(client.admin().init().wait().unwrap());
     servers.iter().for_each(await_readiness);
@@ -106,7 +108,7 @@ fn a_cluster_on_several_hosts_needs_init_once() {
 
 #[test]
 fn a_declined_init_names_the_missing_member_and_has_no_later_effect() {
-    let hosts = Hosts::default();
+    let hosts = Hosts::new();
     let servers = [1, 2].map(|id| hosts.start_initial(id));
     let declined = servers[0].admin().init().timeout(3 * SHORT).wait();
     assert!(
@@ -120,7 +122,7 @@ fn a_declined_init_names_the_missing_member_and_has_no_later_effect() {
 
 #[test]
 fn init_on_an_empty_volume_does_not_replace_the_cluster_of_the_peers() {
-    let mut hosts = Hosts::default();
+    let mut hosts = Hosts::new();
     let [first, second, third] = [1, 2, 3].map(|id| hosts.start_initial(id));
     assert!(first.admin().init().wait().unwrap());
     [&second, &third].into_iter().for_each(await_readiness);
@@ -134,7 +136,7 @@ fn init_on_an_empty_volume_does_not_replace_the_cluster_of_the_peers() {
 
 #[test]
 fn a_joining_server_declines_init() {
-    let hosts = Hosts::default();
+    let hosts = Hosts::new();
     let joining = hosts.start(4, |config| config.join(["n1"]));
     let reason = joining.admin().init().wait().unwrap_err().to_string();
     assert!(reason.contains("to an initial member"), "{reason}");
@@ -142,7 +144,7 @@ fn a_joining_server_declines_init() {
 
 #[test]
 fn a_cluster_of_one_can_be_made_to_need_init() {
-    let hosts = Hosts::default();
+    let hosts = Hosts::new();
     let server = hosts.start(1, Config::no_bootstrap);
     assert_outside(&server, "run the command `init`");
     assert!(server.admin().init().wait().unwrap());
@@ -153,7 +155,7 @@ fn a_cluster_of_one_can_be_made_to_need_init() {
 
 #[test]
 fn the_hosts_of_named_groups_need_init_too() {
-    let hosts = Hosts::default();
+    let hosts = Hosts::new();
     let runtimes = [1, 2, 3].map(|id| Runtime::start(hosts.config(id).peers(PEERS)).unwrap());
     let groups = runtimes.each_ref().map(|host| host.group("jobs", Queue::default()).unwrap());
     assert!(groups[0].write(enqueue("a")).timeout(3 * SHORT).wait().is_err());
@@ -164,7 +166,7 @@ fn the_hosts_of_named_groups_need_init_too() {
 
 #[test]
 fn a_server_that_once_ran_alone_does_not_serve_when_it_is_told_to_join() {
-    let hosts = Hosts::default();
+    let hosts = Hosts::new();
     // An attempt to join that has found no cluster does not vouch for later data.
     hosts.start(4, |config| config.join(["n1"])).shutdown().wait().unwrap();
     hosts.run_alone(4);
@@ -193,7 +195,7 @@ fn a_server_that_once_ran_alone_does_not_serve_when_it_is_told_to_join() {
 
 #[test]
 fn a_host_of_named_groups_does_not_serve_them_when_it_is_told_to_join_another_cluster() {
-    let hosts = Hosts::default();
+    let hosts = Hosts::new();
     let alone = Runtime::start(hosts.config(4)).unwrap();
     alone.group("jobs", Queue::default()).unwrap().write(enqueue("a")).wait().unwrap();
     alone.shutdown().wait().unwrap();
@@ -210,7 +212,7 @@ fn a_host_of_named_groups_does_not_serve_them_when_it_is_told_to_join_another_cl
 
 #[test]
 fn a_member_serves_only_while_its_address_to_join_has_led_to_its_own_cluster() {
-    let mut hosts = Hosts::default();
+    let mut hosts = Hosts::new();
     let first = hosts.start(1, |config| config);
     let other = hosts.start(5, |config| config);
     let second = hosts.start(2, |config| config.join(["n1"]));
@@ -227,13 +229,13 @@ fn a_member_serves_only_while_its_address_to_join_has_led_to_its_own_cluster() {
     hosts.volumes[1] = Arc::default();
     let _successor = hosts.start(1, |config| config);
     let second = hosts.start(2, |config| config.join(["n1"]));
-    thread::sleep(SHORT);
+    sleep(SHORT);
     await_readiness(&second);
 }
 
 #[test]
 fn a_new_address_of_the_own_cluster_is_confirmed() {
-    let hosts = Hosts::default();
+    let hosts = Hosts::new();
     let _first = hosts.start(1, |config| config);
     let second = hosts.start(2, |config| config.join(["n1"]));
     let third = hosts.start(3, |config| config.join(["n1"]));
@@ -247,7 +249,7 @@ fn a_new_address_of_the_own_cluster_is_confirmed() {
 
 #[test]
 fn a_cluster_of_one_grows_when_its_empty_peers_join_automatically() {
-    let hosts = Hosts::default();
+    let hosts = Hosts::new();
     hosts.run_alone(1);
 
     let servers = [1, 2, 3].map(|id| hosts.start(id, |config| config.peers(PEERS).auto_join()));

@@ -8,11 +8,10 @@ use raft_runtime::{
 };
 
 use super::{Queue, enqueue, start_error};
-use crate::harness::wait_until;
+use crate::harness::{Network, Site, Task, sleep, wait_until};
 
-fn config(network: &InProcess, id: u64) -> Config {
-    let config = Config::new().id(id).listen(format!("n{id}")).transport(network.clone());
-    config.fs(Arc::new(MemoryFs::new())).call_timeout(Duration::from_secs(60))
+fn config(site: &Site, id: u64) -> Config {
+    site.bare_config(id).fs(Arc::new(MemoryFs::new()))
 }
 
 fn start_ready(config: Config) -> Handle<Queue> {
@@ -22,21 +21,21 @@ fn start_ready(config: Config) -> Handle<Queue> {
 }
 
 /// Lets n2 and n3 join n1, stops n1, and returns n2 and n3.
-fn survivors_of_the_first_server(network: &InProcess) -> [Handle<Queue>; 2] {
-    let first = start_ready(config(network, 1));
+fn survivors_of_the_first_server(site: &Site) -> [Handle<Queue>; 2] {
+    let first = start_ready(config(site, 1));
     first.write(enqueue("a")).wait().unwrap();
 
-    let others = [2, 3].map(|id| start_ready(config(network, id).join(["n1"])));
+    let others = [2, 3].map(|id| start_ready(config(site, id).join(["n1"])));
     first.shutdown().wait().unwrap();
     others
 }
 
 #[test]
 fn a_second_cluster_stops_until_an_operator_chooses_to_keep_it() {
-    let network = InProcess::new();
-    let _survivors = survivors_of_the_first_server(&network);
+    let site = Site::new(3, Network::Virtual);
+    let _survivors = survivors_of_the_first_server(&site);
     let volume = Arc::new(MemoryFs::new());
-    let on_empty_volume = || config(&network, 1).fs(volume.clone());
+    let on_empty_volume = || config(&site, 1).fs(volume.clone());
 
     // The bootstrap happens where no survivor can prevent it.
     start_ready(on_empty_volume().transport(InProcess::new())).shutdown().wait().unwrap();
@@ -50,14 +49,14 @@ fn a_second_cluster_stops_until_an_operator_chooses_to_keep_it() {
 
 #[test]
 fn an_automatic_join_replaces_a_lost_disk_in_its_role() {
-    let network = InProcess::new();
-    let [survivor, _other] = survivors_of_the_first_server(&network);
+    let site = Site::new(3, Network::Virtual);
+    let [survivor, _other] = survivors_of_the_first_server(&site);
     let peers = [(2, "n2"), (3, "n3")];
-    let replace = |id| start_ready(config(&network, id).peers(peers).auto_join());
+    let replace = |id| start_ready(config(&site, id).peers(peers).auto_join());
     let voter = replace(1);
 
     let learner =
-        start(config(&network, 4).peers(peers).wait_until_added(), Queue::default()).unwrap();
+        start(config(&site, 4).peers(peers).wait_until_added(), Queue::default()).unwrap();
     survivor.admin().add_learner(4).wait().unwrap();
     learner.shutdown().wait().unwrap();
     let _learner = replace(4);
@@ -71,9 +70,9 @@ fn an_automatic_join_replaces_a_lost_disk_in_its_role() {
 #[test]
 fn a_replaced_volume_that_returns_is_rebuilt() {
     for is_removed_first in [false, true] {
-        let network = InProcess::new();
-        let [survivor, _other] = survivors_of_the_first_server(&network);
-        let pod = || config(&network, 1).peers([(2, "n2"), (3, "n3")]).auto_join();
+        let site = Site::new(3, Network::Virtual);
+        let [survivor, _other] = survivors_of_the_first_server(&site);
+        let pod = || config(&site, 1).peers([(2, "n2"), (3, "n3")]).auto_join();
         let volume = Arc::new(MemoryFs::new());
 
         let original = start_ready(pod().fs(volume.clone()));
@@ -96,12 +95,12 @@ fn a_replaced_volume_that_returns_is_rebuilt() {
 
 #[test]
 fn a_removed_server_with_a_damaged_volume_joins_again() {
-    let network = InProcess::new();
-    let [survivor, _other] = survivors_of_the_first_server(&network);
+    let site = Site::new(3, Network::Virtual);
+    let [survivor, _other] = survivors_of_the_first_server(&site);
     let volume = tempfile::tempdir().unwrap();
     let pod = || {
         let config = Config::new().id(1).listen("n1").data(volume.path());
-        config.transport(network.clone()).peers([(2, "n2"), (3, "n3")]).auto_join()
+        config.transport(site.transport()).peers([(2, "n2"), (3, "n3")]).auto_join()
     };
 
     start_ready(pod()).shutdown().wait().unwrap();
@@ -115,40 +114,39 @@ fn a_removed_server_with_a_damaged_volume_joins_again() {
 
 #[test]
 fn a_voter_that_is_lost_in_a_joint_configuration_with_a_witness_is_repaired() {
-    let network = InProcess::new();
-    let pod = |id| config(&network, id).peers([(1, "n1")]).auto_join();
-    let leader = start_ready(config(&network, 1));
+    let site = Site::new(3, Network::Virtual);
+    let pod = |id| config(&site, id).peers([(1, "n1")]).auto_join();
+    let leader = start_ready(config(&site, 1));
     let [_second, _third, lost] = [2, 3, 4].map(|id| start_ready(pod(id)));
 
     let admin = leader.admin();
-    let change = |action| admin.change(ConfigChange { expect: None, action, force: false }).wait();
+    let change = |action| admin.change(ConfigChange { expect: None, action, force: false });
     let members = || admin.configuration().wait().unwrap().configuration;
     let voters = [1, 3, 4].map(NodeId);
-    change(ConfigAction::ToWitness { node: NodeId(3) }).unwrap();
+    change(ConfigAction::ToWitness { node: NodeId(3) }).wait().unwrap();
 
-    std::thread::scope(|scope| {
-        let replace = ConfigAction::ReplaceVoters { voters: voters.into(), explicit_leave: true };
-        scope.spawn(|| change(replace).unwrap());
-        wait_until("the configuration is joint", || members().is_joint());
+    let replace = ConfigAction::ReplaceVoters { voters: voters.into(), explicit_leave: true };
+    let replacing = Task::spawn(change(replace));
+    wait_until("the configuration is joint", || members().is_joint());
 
-        lost.shutdown().wait().unwrap();
-        let repaired = start(pod(4), Queue::default()).unwrap();
-        // The leader must have stopped counting on the lost disk.
-        std::thread::sleep(Duration::from_secs(5));
+    lost.shutdown().wait().unwrap();
+    let repaired = start(pod(4), Queue::default()).unwrap();
+    // The leader must have stopped counting on the lost disk.
+    sleep(Duration::from_secs(5));
 
-        change(ConfigAction::LeaveJoint).unwrap();
-        wait_until("n4 is repaired", || repaired.health().wait().unwrap() == Health::Ready);
-        assert_eq!(members().voters(), voters);
-    });
+    change(ConfigAction::LeaveJoint).wait().unwrap();
+    wait_until("n4 is repaired", || repaired.health().wait().unwrap() == Health::Ready);
+    assert_eq!(members().voters(), voters);
+    replacing.join().unwrap();
 }
 
 #[test]
 fn a_start_that_has_found_no_cluster_does_not_prevent_a_bootstrap() {
-    let network = InProcess::new();
+    let site = Site::new(3, Network::Virtual);
     let volume = Arc::new(MemoryFs::new());
-    let initial = |id| config(&network, id).peers([(1, "n1"), (2, "n2")]).auto_join();
+    let initial = |id| config(&site, id).peers([(1, "n1"), (2, "n2")]).auto_join();
 
-    let early = config(&network, 1).fs(volume.clone()).peers([(2, "n2")]).auto_join();
+    let early = config(&site, 1).fs(volume.clone()).peers([(2, "n2")]).auto_join();
     let early = start(early, Queue::default()).unwrap();
     assert_eq!(early.health().wait().unwrap(), Health::NotMember);
     early.shutdown().wait().unwrap();
@@ -159,20 +157,20 @@ fn a_start_that_has_found_no_cluster_does_not_prevent_a_bootstrap() {
 
 #[test]
 fn an_automatic_join_does_not_discard_a_restored_backup() {
-    let network = InProcess::new();
-    let survivors = survivors_of_the_first_server(&network);
+    let site = Site::new(3, Network::Virtual);
+    let survivors = survivors_of_the_first_server(&site);
     let scratch = tempfile::tempdir().unwrap();
     let [backup, data] = ["backup", "data"].map(|name| scratch.path().join(name));
     survivors[0].admin().backup(&backup).wait().unwrap();
 
     Maintenance::new().restore(&backup, &data).unwrap();
     let restored = || {
-        let config = Config::new().id(1).data(&data).transport(network.clone());
+        let config = Config::new().id(1).data(&data).transport(site.transport());
         config.peers([(1, "n1"), (2, "n2"), (3, "n3")]).auto_join()
     };
     assert!(start_error(restored().join(["n2"])).contains("has a restored backup"));
 
     let server = start(restored(), Queue::default()).unwrap();
-    std::thread::sleep(Duration::from_secs(3));
+    sleep(Duration::from_secs(3));
     assert_eq!(server.health().wait().unwrap(), Health::NotMember);
 }

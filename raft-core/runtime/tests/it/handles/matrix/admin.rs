@@ -7,12 +7,12 @@ use super::{
     cluster::{ALL, Admission, Cluster, SNAPSHOT_INTERVAL, Variant},
 };
 use crate::{
-    harness::{SHORT_TIMEOUT, wait_until},
+    harness::{SHORT_TIMEOUT, block_on, wait_until},
     machines::ledger::{Command, add},
 };
 
 matrix!(
-    Sockets:
+    VirtualSockets:
     leadership_moves_to_a_chosen_voter_or_to_any_other,
     a_learner_gets_the_state_and_leads_only_after_its_promotion,
     a_joining_server_gets_the_state_and_becomes_a_voter,
@@ -41,12 +41,12 @@ fn a_learner_gets_the_state_and_leads_only_after_its_promotion<M: Form>(variant:
     let cluster = Cluster::<M>::with_spare(variant);
     let admin = cluster.server(1).admin();
     let total = cluster.count_up(3 * SNAPSHOT_INTERVAL);
-    assert_eq!(cluster.members(), [1, 2]);
+    assert_eq!(cluster.member_ids(), [1, 2]);
     cluster.await_health(3, Health::NotMember);
 
     admin.add_learner(3).wait().unwrap();
     cluster.await_total(total);
-    assert_eq!(cluster.members(), ALL);
+    assert_eq!(cluster.member_ids(), ALL);
     let error = admin.transfer_to(3).wait().unwrap_err();
     assert!(matches!(&error, Error::Declined(reason) if reason.contains("learner")), "{error}");
 
@@ -73,8 +73,7 @@ fn the_leader_is_removed_while_another_change_is_in_progress<M: Form>(variant: V
     let admin = cluster.server(3).admin();
     cluster.elect(1);
 
-    let executor = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    executor.block_on(async { tokio::try_join!(admin.remove(2), admin.remove(1)) }).unwrap();
+    block_on(async { tokio::try_join!(admin.remove(2), admin.remove(1)) }).unwrap();
     assert_eq!(admin.members().wait().unwrap(), [NodeId(3)]);
 
     cluster.stop(&[1, 2]);

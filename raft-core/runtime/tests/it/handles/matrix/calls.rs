@@ -1,7 +1,5 @@
 //! Writes, reads, and the events for leaders.
 
-use std::thread;
-
 use raft_runtime::{Error, Health, Never, ReadLevel, Result};
 
 use super::{
@@ -9,12 +7,12 @@ use super::{
     cluster::{ALL, Cluster, NO_SNAPSHOTS, SNAPSHOT_INTERVAL, Variant},
 };
 use crate::{
-    harness::SHORT_TIMEOUT,
+    harness::{SHORT_TIMEOUT, Task},
     machines::ledger::{Command, Query, add},
 };
 
 matrix!(
-    Sockets:
+    VirtualSockets:
     each_write_is_applied_once_while_leaders_change_and_restart,
     reads_work_at_every_level_and_only_local_ones_without_a_quorum,
     the_state_and_a_client_survive_a_restart_of_all_servers,
@@ -31,19 +29,23 @@ fn each_write_is_applied_once_while_leaders_change_and_restart<M: Form>(variant:
     cluster.start(&ALL);
     let handles = [cluster.server(1), cluster.client(2), cluster.client(3)];
 
-    let mut totals: Vec<u64> = thread::scope(|scope| {
-        let writers = handles
-            .each_ref()
-            .map(|handle| scope.spawn(|| Vec::from_iter((0..WRITES).map(|_| add(handle, 1)))));
-
-        for id in [2, 3, 2] {
-            let _may_lag = cluster.server(1).admin().transfer_to(id).timeout(SHORT_TIMEOUT).wait();
-            cluster.stop(&[id]);
-            cluster.start(&[id]);
-        }
-        writers.into_iter().flat_map(|writer| writer.join().unwrap()).collect()
+    let writers = handles.each_ref().map(|handle| {
+        let handle = handle.clone();
+        Task::spawn(async move {
+            let mut totals = Vec::new();
+            for _ in 0..WRITES {
+                totals.push(handle.write(Command::Add(1)).await.unwrap());
+            }
+            totals
+        })
     });
+    for id in [2, 3, 2] {
+        let _may_lag = cluster.server(1).admin().transfer_to(id).timeout(SHORT_TIMEOUT).wait();
+        cluster.stop(&[id]);
+        cluster.start(&[id]);
+    }
 
+    let mut totals: Vec<u64> = writers.into_iter().flat_map(Task::join).collect();
     totals.sort_unstable();
     assert_eq!(totals, Vec::from_iter(1..=3 * WRITES));
     cluster.await_total(3 * WRITES);

@@ -8,15 +8,15 @@ use std::{
 };
 
 use raft_runtime::{
-    Backup, Call, Config, GroupConfig, GroupMachine, Handle, Health, Maintenance, NodeId,
-    NodeStatus, ReadLevel, Result, Role, Runtime,
+    Backup, Call, Config, GroupConfig, GroupMachine, Handle, Health, Maintenance, ReadLevel,
+    Result, Role, Runtime,
 };
 
 use super::account::{Database, Form};
 use crate::{
     harness::{
-        LONG_TIMEOUT, Network, SHORT_TIMEOUT, Server, Servers, Site, quick_elections, quick_links,
-        wait_until,
+        LONG_TIMEOUT, Network, Replica, SHORT_TIMEOUT, Server, Servers, Site, quick_elections,
+        quick_links, wait_until,
     },
     machines::ledger::{Command, Query},
 };
@@ -54,15 +54,23 @@ pub(super) enum Admission {
     WaitUntilAdded,
 }
 
-struct Replica<M: Form> {
+pub(super) struct Member<M: Form> {
     handle: Handle<M>,
     /// The host, if the group is a named one.
     host: Option<Runtime>,
 }
 
-impl<M: Form> Server for Replica<M> {
+impl<M: Form> Server for Member<M> {
     fn stop(&self) -> Call<()> {
         self.host.as_ref().map_or_else(|| self.handle.shutdown(), Runtime::shutdown)
+    }
+}
+
+impl<M: Form> Replica for Member<M> {
+    type Machine = M;
+
+    fn handle(&self) -> &Handle<M> {
+        &self.handle
     }
 }
 
@@ -76,7 +84,7 @@ pub(super) struct Cluster<M: Form> {
     /// The backup from which a named group is created.
     group_backup: Option<PathBuf>,
     databases: BTreeMap<u64, Database>,
-    servers: Servers<Replica<M>>,
+    servers: Servers<Member<M>>,
 }
 
 /// Starting and stopping.
@@ -141,7 +149,7 @@ impl<M: Form> Cluster<M> {
         Ok(())
     }
 
-    fn start_main(&self, id: u64, admission: Admission) -> Result<Replica<M>> {
+    fn start_main(&self, id: u64, admission: Admission) -> Result<Member<M>> {
         let peers = self.initial_members.iter().map(|id| (*id, self.address(*id)));
         let config = match admission {
             Admission::Bootstrap => self.config(id).peers(peers),
@@ -150,14 +158,14 @@ impl<M: Form> Cluster<M> {
         };
 
         let handle = M::start(config, self.database(id))?;
-        Ok(Replica { handle, host: None })
+        Ok(Member { handle, host: None })
     }
 
     fn start_host(&self, id: u64) -> Result<Runtime> {
         Runtime::start(self.config(id).peers(self.peers()))
     }
 
-    fn start_named(&self, id: u64, admission: Admission) -> Result<Replica<M>> {
+    fn start_named(&self, id: u64, admission: Admission) -> Result<Member<M>> {
         let host = self.start_host(id)?;
 
         let mut group = match admission {
@@ -170,7 +178,7 @@ impl<M: Form> Cluster<M> {
         }
 
         let handle = M::open(&host, group, self.database(id))?;
-        Ok(Replica { handle, host: Some(host) })
+        Ok(Member { handle, host: Some(host) })
     }
 
     fn config(&self, id: u64) -> Config {
@@ -199,11 +207,6 @@ impl<M: Form> Cluster<M> {
 
 /// Handles and observations.
 impl<M: Form> Cluster<M> {
-    /// Returns the handle of the replica on the server `id`.
-    pub(super) fn server(&self, id: u64) -> Handle<M> {
-        self.servers[id].handle.clone()
-    }
-
     /// Returns a client that knows only the address of the server `id`.
     pub(super) fn client(&self, id: u64) -> Handle<M> {
         self.client_with_timeout(id, LONG_TIMEOUT)
@@ -217,14 +220,10 @@ impl<M: Form> Cluster<M> {
         }
     }
 
-    fn first_running(&self) -> &Handle<M> {
-        &self.servers.first().handle
-    }
-
     /// Adds 1 to the total `count` times, and returns the last reply.
     pub(super) fn count_up(&self, count: u64) -> u64 {
         // A session that stayed open would delay a shutdown without a quorum.
-        let session = self.first_running().session(LONG_TIMEOUT).wait().unwrap();
+        let session = self.first().handle.session(LONG_TIMEOUT).wait().unwrap();
         let mut total = 0;
         for _ in 0..count {
             total = session.write(Command::Add(1)).wait().unwrap();
@@ -234,21 +233,11 @@ impl<M: Form> Cluster<M> {
         total
     }
 
-    pub(super) fn leader(&self) -> u64 {
-        self.first_running().admin().members().wait().unwrap()[0].0
-    }
-
     /// Returns the ids of the voters and learners in ascending order.
-    pub(super) fn members(&self) -> Vec<u64> {
-        let mut members = self.first_running().admin().members().wait().unwrap();
+    pub(super) fn member_ids(&self) -> Vec<u64> {
+        let mut members = self.servers.members();
         members.sort_unstable();
         members.iter().map(|member| member.0).collect()
-    }
-
-    /// Returns the report of the replica on the server `id`, if the replica responds.
-    pub(super) fn status(&self, id: u64) -> Option<NodeStatus> {
-        let servers = self.server(id).admin().status().timeout(SHORT_TIMEOUT).wait().ok()?;
-        servers.into_iter().find(|server| server.id == NodeId(id))?.status.ok()
     }
 
     /// Returns the health that the probes of the server `id` report. For a named group, that is the
@@ -256,14 +245,6 @@ impl<M: Form> Cluster<M> {
     pub(super) fn probe(&self, id: u64) -> Option<Health> {
         let server = &self.servers[id];
         server.host.as_ref().map_or_else(|| server.handle.health(), Runtime::health).wait().ok()
-    }
-
-    /// Waits until the replica on the server `id` has the given health.
-    #[track_caller]
-    pub(super) fn await_health(&self, id: u64, health: Health) {
-        wait_until(&format!("the health of n{id} was {health:?}"), || {
-            self.server(id).health().wait().is_ok_and(|found| found == health)
-        });
     }
 
     /// Waits until every running server is ready, and has `total` in its own copy of the state. No
@@ -350,9 +331,9 @@ impl<M: Form> Cluster<M> {
 }
 
 impl<M: Form> Deref for Cluster<M> {
-    type Target = Site;
+    type Target = Servers<Member<M>>;
 
-    fn deref(&self) -> &Site {
+    fn deref(&self) -> &Self::Target {
         &self.servers
     }
 }

@@ -14,7 +14,7 @@ use crate::{
 };
 
 matrix!(
-    InProcess:
+    Virtual:
     a_backup_of_a_running_group_has_all_completed_writes,
     a_restored_group_continues_after_a_gap_and_survives_a_restart,
     a_corrupt_or_truncated_backup_fails_its_verification,
@@ -185,7 +185,7 @@ fn the_survivor_of_a_lost_majority_keeps_its_whole_log<M: Form>(variant: Variant
         let second_host = cluster.start_bare_host(2);
         cluster.start(&[3]);
         assert_eq!(cluster.count_up(1), writes + 1);
-        assert_eq!(cluster.members(), [3]);
+        assert_eq!(cluster.member_ids(), [3]);
         cluster.await_total(writes + 1);
         cluster.stop(&[3]);
 
@@ -204,7 +204,7 @@ fn a_recovered_directory_needs_no_other_server<M: Form>(variant: Variant) {
     for total in [writes + 1, writes + 2] {
         cluster.start(&[3]);
         assert_eq!(cluster.count_up(1), total);
-        assert_eq!(cluster.members(), [3]);
+        assert_eq!(cluster.member_ids(), [3]);
         cluster.await_total(total);
         cluster.stop(&[3]);
     }

@@ -1,7 +1,8 @@
 //! Behaviours that must be equal in all four variants of a group: the main group of a server or a
 //! named group of a `Runtime`, with its state in memory or on disk.
 
-/// Defines four tests for each listed function, one for each variant, on the given `Network`.
+/// Defines four tests for each listed function, one for each variant, on the given `Network`. Two
+/// of them are ignored.
 ///
 /// The function's type parameter is the [`Form`](account::Form) of the state, and its argument is the
 /// rest of the [`Variant`](cluster::Variant).
@@ -26,11 +27,13 @@ macro_rules! matrix {
             }
 
             #[test]
+            #[ignore = "the other variants cover each kind and form; .ci/nightly/runtime runs it"]
             fn main_on_disk() {
                 super::$test::<AccountOnDisk>(MAIN);
             }
 
             #[test]
+            #[ignore = "the other variants cover each kind and form; .ci/nightly/runtime runs it"]
             fn named_in_memory() {
                 super::$test::<Account>(NAMED);
             }

@@ -14,7 +14,7 @@ use crate::{
 };
 
 matrix!(
-    InProcess:
+    Virtual:
     a_corrupt_voter_gets_its_data_and_its_vote_back,
     a_corrupt_voter_is_repaired_before_the_first_snapshot,
     a_corrupt_learner_gets_its_data_back_and_stays_a_learner,

@@ -1,6 +1,6 @@
 //! Sessions, watches and timers.
 
-use std::{thread, time::Duration};
+use std::time::Duration;
 
 use raft_runtime::{Error, Limits, SessionEnd};
 
@@ -9,12 +9,12 @@ use super::{
     cluster::{ALL, Cluster, Variant},
 };
 use crate::{
-    harness::{LONG_TIMEOUT, SHORT_TIMEOUT, wait_until},
+    harness::{LONG_TIMEOUT, SHORT_TIMEOUT, Task, wait_until},
     machines::ledger::{Command, Query, add},
 };
 
 matrix!(
-    Sockets:
+    VirtualSockets:
     a_session_and_a_watch_survive_the_loss_of_the_leader,
     a_watch_outlasts_an_outage_that_ends_a_session,
     closing_a_session_or_its_handle_releases_what_it_owned,
@@ -121,12 +121,9 @@ fn a_conditional_read_sees_a_state_that_has_returned<M: Form>(variant: Variant) 
         ));
 
         let session = client.session(LONG_TIMEOUT).wait().unwrap();
-        thread::scope(|scope| {
-            scope.spawn(|| {
-                assert_eq!(someone_is_present().timeout(LONG_TIMEOUT).wait().unwrap(), 1);
-            });
-            session.write(Command::Enter).wait().unwrap();
-        });
+        let read = Task::spawn(someone_is_present().timeout(LONG_TIMEOUT));
+        session.write(Command::Enter).wait().unwrap();
+        assert_eq!(read.join().unwrap(), 1);
         session.close().wait().unwrap();
     }
 }

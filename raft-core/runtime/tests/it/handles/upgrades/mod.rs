@@ -7,6 +7,11 @@ use crate::harness::{LONG_TIMEOUT, Network, Site, quick_elections};
 
 /// Returns a site for `size` servers, which may run different releases.
 fn new_site(size: u64) -> Site {
+    Site::new(size, Network::Virtual).with(quick_elections)
+}
+
+/// Like [`new_site`], for a test that has an executor of its own.
+fn site_in_real_time(size: u64) -> Site {
     Site::new(size, Network::InProcess).with(quick_elections)
 }
 

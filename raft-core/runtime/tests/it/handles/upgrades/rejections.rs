@@ -6,7 +6,7 @@ use raft_runtime::{Config, Error, Format, GroupConfig, Health, Maintenance, Neve
 use super::{
     Appended, Command, First, ForgetsFromOlder, ForgetsNeeds, Jumping, LossyInPostcard,
     LossyToOlder, MovedAndReordered, Moving, Reordered, SwappedCommands, SwappedFields,
-    WrongToOlder, assert_error, await_local_balance, new_site, take_snapshot,
+    WrongToOlder, assert_error, await_local_balance, new_site, site_in_real_time, take_snapshot,
 };
 use crate::harness::{LONG_TIMEOUT, Log, SHORT_TIMEOUT, until};
 
@@ -145,7 +145,7 @@ fn a_named_replica_with_incompatible_types_does_not_join() {
 #[tokio::test]
 async fn a_named_group_is_created_only_by_members_with_compatible_types() {
     let log = Log::capture();
-    let site = new_site(2);
+    let site = site_in_real_time(2);
     let hosts = [1, 2].map(|id| Runtime::start(site.logged(id)).unwrap());
     let first = hosts[0].group("a", First::default()).unwrap();
     let incompatible = hosts[1].group("a", SwappedCommands::default()).unwrap();

@@ -9,7 +9,7 @@ use raft_runtime::{Applying, Machine, ReadLevel, Runtime};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Command, Usual, amount, assert_error, await_local_balance, new_site, take_snapshot};
-use crate::harness::LONG_TIMEOUT;
+use crate::harness::{LONG_TIMEOUT, block_on};
 
 const DIFFERS: &str = "differs from the one that version 1 has recorded, in `balance`.";
 
@@ -45,18 +45,18 @@ fn a_server_whose_replay_reaches_other_values_stops_and_keeps_its_data() {
     assert_eq!(site.start::<AdmitsTheFee>(1).unwrap().read(()).wait().unwrap(), 1_980);
 }
 
-#[tokio::test]
-async fn a_named_replica_is_compared_with_its_state_before_a_restart_of_its_host() {
+#[test]
+fn a_named_replica_is_compared_with_its_state_before_a_restart_of_its_host() {
     let site = new_site(1);
     let host = Runtime::start(site.config(1)).unwrap();
     let group = host.group("a", Usual::default()).unwrap();
-    group.write(Command::Deposit(5)).await.unwrap();
-    await_local_balance(&group, 5).await;
-    host.shutdown().await.unwrap();
+    group.write(Command::Deposit(5)).wait().unwrap();
+    block_on(await_local_balance(&group, 5));
+    host.shutdown().wait().unwrap();
 
     let host = Runtime::start(site.config(1)).unwrap();
     let group = host.group("a", ChargesAFee::default()).unwrap();
-    assert_error(group.stopped().timeout(LONG_TIMEOUT).await, DIFFERS);
+    assert_error(group.stopped().timeout(LONG_TIMEOUT).wait(), DIFFERS);
 }
 
 /// Whether the code of [`Deposits`] has been changed, so that it misreads its stored balance.

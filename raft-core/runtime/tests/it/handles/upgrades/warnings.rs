@@ -1,6 +1,6 @@
 //! A server warns if its start may not have the effect that the operator expects.
 
-use super::{Command, First, new_site};
+use super::{Command, First, site_in_real_time};
 use crate::harness::Log;
 
 const NEW_CLUSTER: &str = "a new, empty cluster has been created";
@@ -8,7 +8,7 @@ const NEW_CLUSTER: &str = "a new, empty cluster has been created";
 #[tokio::test]
 async fn a_restart_without_the_data_causes_a_warning() {
     let log = Log::capture();
-    let site = new_site(1);
+    let site = site_in_real_time(1);
     let deposit = async || {
         let server = raft_runtime::start(site.logged(1), First::default()).unwrap();
         let balance = server.write(Command::Deposit(1)).await.unwrap();
@@ -25,7 +25,7 @@ async fn a_restart_without_the_data_causes_a_warning() {
 #[tokio::test]
 async fn only_a_chosen_setting_that_the_cluster_ignores_causes_a_warning() {
     let log = Log::capture();
-    let site = new_site(1);
+    let site = site_in_real_time(1);
     let run = async |configure: fn(&mut raft_core::Options)| {
         let server =
             raft_runtime::start(site.logged(1).options(configure), First::default()).unwrap();

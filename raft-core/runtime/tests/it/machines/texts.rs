@@ -1,20 +1,18 @@
 //! A state machine with large commands and results.
 
 use std::{
-    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
     },
-    task::{Context, Poll, Waker},
     thread,
     time::Duration,
 };
 
-use raft_runtime::{Applying, Call, Config, Handle, Machine, Result};
+use raft_runtime::{Applying, Config, Handle, Machine};
 use serde::{Deserialize, Serialize};
 
-use crate::harness::{LONG_TIMEOUT, Site, wait_until};
+use crate::harness::{Site, wait_until};
 
 /// Counts the bytes that were written, and returns texts of any requested length.
 #[derive(Default, Serialize, Deserialize)]
@@ -30,6 +28,8 @@ pub(crate) struct Texts {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Command {
     Store(String),
+    /// Stores a text of this length, which may be larger than a command.
+    Fill(usize),
     Produce(usize),
 }
 
@@ -54,6 +54,10 @@ impl Machine for Texts {
             Command::Store(text) => {
                 self.written_bytes += text.len();
                 self.latest = text;
+                String::new()
+            }
+            Command::Fill(bytes) => {
+                self.latest = "x".repeat(bytes);
                 String::new()
             }
             Command::Produce(bytes) => self.query(Query::Produce(bytes)),
@@ -85,26 +89,9 @@ pub(crate) fn store(bytes: usize) -> Command {
     Command::Store("x".repeat(bytes))
 }
 
-/// Starts all calls, and then returns their results one by one.
-pub(crate) fn together<T, Kind>(
-    calls: impl Iterator<Item = Call<T, Kind>>,
-) -> impl Iterator<Item = Result<T>> {
-    let start = |call: Call<T, Kind>| {
-        let mut call = call.timeout(LONG_TIMEOUT);
-        let early = Pin::new(&mut call).poll(&mut Context::from_waker(Waker::noop()));
-        (early, call)
-    };
-
-    let started: Vec<_> = calls.map(start).collect();
-    started.into_iter().map(|(early, call)| match early {
-        Poll::Ready(result) => result,
-        Poll::Pending => call.wait(),
-    })
-}
-
 impl Site {
     /// Starts the server `id` with [`Texts`].
-    pub(super) fn start_texts(
+    pub(crate) fn start_texts(
         &self,
         id: u64,
         change: impl FnOnce(Config) -> Config,
