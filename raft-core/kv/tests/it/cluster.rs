@@ -5,6 +5,7 @@ use std::{
     net::{TcpListener, TcpStream},
     path::Path,
     process::Command,
+    thread,
 };
 
 use raft_core::{
@@ -86,13 +87,18 @@ fn compare_succeeds_only_if_every_member_agrees() {
 fn a_node_joins_by_a_snapshot_and_another_leaves() {
     let mut group = Group::start(3);
     let client = group.client();
-    // More entries than the log retains below a snapshot.
-    for number in 0..1_500 {
-        client
-            .write(KvCommand::put(format!("{}", number % 100), format!("{number}")))
-            .wait()
-            .unwrap();
-    }
+    // More entries than the log retains below a snapshot. Each key has one of ten writers.
+    thread::scope(|scope| {
+        for writer in 0..10 {
+            let client = &client;
+            scope.spawn(move || {
+                for number in (writer..1_500).step_by(10) {
+                    let put = KvCommand::put(format!("{}", number % 100), format!("{number}"));
+                    client.write(put).wait().unwrap();
+                }
+            });
+        }
+    });
 
     let backup = group.dir.path().join("backup");
     group.kv_on_all(&["backup", backup.to_str().unwrap()]).assert_success();

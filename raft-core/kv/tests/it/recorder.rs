@@ -110,19 +110,30 @@ fn a_group_that_is_killed_keeps_every_rule() {
     );
 }
 
-/// The largest shifts stand for a process that is paused after it has read its clock.
 #[test]
 fn times_that_put_a_receipt_before_its_sending_break_no_rule() {
+    check_clock_shifts([(1, -1_000), (2, 90), (3, -10), (3, 1_000)]);
+}
+
+#[test]
+#[ignore = "imports the recordings 24 times; .ci/nightly/runtime runs it"]
+fn no_shift_of_one_clock_breaks_a_rule() {
+    let shifts = [-1_000, -300, -90, -10, 10, 90, 300, 1_000];
+    check_clock_shifts((1..=3).flat_map(|id| shifts.map(|ms| (id, ms))));
+}
+
+/// Imports recordings once for each node id and shift in milliseconds. The largest shifts stand for a
+/// process that is paused after it has read its clock.
+fn check_clock_shifts(shifts: impl IntoIterator<Item = (u64, i64)>) {
     let dir = tempfile::tempdir().unwrap();
     let recordings = record(dir.path(), |_, _| {});
 
-    for node in [1, 2, 3].map(NodeId) {
-        for ms in [-1_000, -300, -90, -10, 10, 90, 300, 1_000] {
-            shift_clock(&recordings, node, ms);
-            let imported = import(slice::from_ref(&recordings), &[], OracleLevel::Safety).unwrap();
-            assert_eq!(imported.outcome.verdict, Verdict::Clean, "{node} is shifted by {ms} ms");
-            shift_clock(&recordings, node, -ms);
-        }
+    for (id, ms) in shifts {
+        let node = NodeId(id);
+        shift_clock(&recordings, node, ms);
+        let imported = import(slice::from_ref(&recordings), &[], OracleLevel::Safety).unwrap();
+        assert_eq!(imported.outcome.verdict, Verdict::Clean, "{node} is shifted by {ms} ms");
+        shift_clock(&recordings, node, -ms);
     }
 }
 
