@@ -46,7 +46,7 @@ use self::{
 use crate::{
     ClientConfig, Config, DiskMachine, Error, GroupMachine, Handle, Identity, OnDisk, Replicated,
     Result,
-    engine::{Engine, Entropy, ServerSettings, Settings},
+    engine::{Engine, Entropy, ServerSettings, Settings, VirtualTime},
     log_to_stderr_as,
     request::blocking::{Runner, Threads},
     stack::with_large_stack,
@@ -123,8 +123,9 @@ fn launch<H: Send>(
     create: impl FnOnce(Settings, ServerSettings, Storage, Entropy) -> Result<(Engine, H)> + Send,
 ) -> Result<H> {
     let (shell, settings, server, storage) = prepare(config, machine_threads)?;
+    let entropy = entropy()?;
     // This decodes the newest snapshot, for which the caller's stack may be too small.
-    let (engine, handle) = with_large_stack(|| create(settings, server, storage, entropy()?))??;
+    let (engine, handle) = with_large_stack(|| create(settings, server, storage, entropy))??;
     shell.run(engine);
     Ok(handle)
 }
@@ -261,6 +262,11 @@ fn runner_for(config: &ClientConfig) -> Arc<Runner> {
 }
 
 fn entropy() -> Result<Entropy> {
+    if let Some(time) = VirtualTime::current() {
+        let unix_ms = time.since_1970().as_millis() as u64;
+        return Ok(Entropy { seed: VirtualTime::next_seed(), unix_ms });
+    }
+
     let mut seed = [0; 32];
     let filled = getrandom::fill(&mut seed).map_err(|error| io::Error::other(error.to_string()));
     filled.map_err(|error| Error::io("get random bytes from the system", error))?;
