@@ -71,7 +71,8 @@
 //! # Modules
 //!
 //! The table lists the main modules, roughly from the highest layer to the lowest. Modules without
-//! a link are internal. Some of them are public only for this crate's tests.
+//! a link are internal. Some of them are public only for this crate's tests. The modules that execute
+//! a run are re-exported from the internal packages `raft-sim-engine` and `raft-sim-runtime`.
 //!
 //! | module | contents |
 //! | --- | --- |
@@ -92,7 +93,7 @@
 //! | [`lin`], [`workload`] | The linearizability checker (the package `raft-lin`), and the simulated clients. |
 //! | [`random`], [`digest`], [`units`], `collections`, `files` | Deterministic randomness and small utilities. |
 
-// Only the full build can tell whether the engine has code that no command uses.
+// Only the full build can tell whether this crate has code that no command uses.
 #![cfg_attr(
     not(all(feature = "check", feature = "lab")),
     allow(dead_code, unused_imports, reason = "the commands that are left out use it")
@@ -103,58 +104,41 @@
 #[doc = include_str!("../../docs/build/testing.md")]
 struct Testing;
 
-mod adapter;
 pub mod check;
 pub mod cli;
-#[doc(hidden)]
-pub mod collections;
-pub mod digest;
-pub mod error;
-mod escape;
-pub mod exit;
 mod explain;
-#[cfg(feature = "lab")]
-mod explore;
 #[cfg(feature = "lab")]
 #[doc(hidden)]
 pub mod export;
-#[doc(hidden)]
-pub mod files;
 pub mod fuzz;
 #[cfg(feature = "lab")]
 mod measure;
-pub mod oracle;
-pub mod outcome;
-pub mod random;
-#[cfg(feature = "recordings")]
-pub mod recording;
-pub mod replay;
 pub mod report;
 #[cfg(feature = "runtime")]
-pub mod runtime;
-pub mod schedule;
-mod script;
-mod subject;
-pub mod system;
+mod simulation;
 mod systems;
-#[cfg(feature = "recordings")]
-mod tape;
-pub mod trace;
-pub mod units;
-pub mod workload;
-#[doc(hidden)]
-pub mod world;
 
-pub use adapter::{host, pipe, process};
 pub use check::check;
 #[doc(hidden)]
 pub use explain::story;
 #[doc(inline)]
 pub use raft_lin as lin;
-#[cfg(feature = "runtime")]
-pub use runtime::cluster::{Cluster, ClusterBuilder, NamedGroups};
-#[cfg(feature = "runtime")]
-pub use runtime::simulation::{Random, Simulation};
-pub use systems::{layer, naive, systems};
+#[cfg(feature = "recordings")]
+#[doc(inline)]
+pub use raft_sim_engine::recording;
 #[doc(hidden)]
-pub use world::fault;
+pub use raft_sim_engine::{collections, fault, files, world};
+#[doc(inline)]
+pub use raft_sim_engine::{
+    digest, error, exit, host, layer, naive, oracle, outcome, pipe, process, random, replay,
+    schedule, system, trace, units, workload,
+};
+use raft_sim_engine::{escape, script};
+#[cfg(feature = "lab")]
+use raft_sim_explore as explore;
+#[cfg(feature = "runtime")]
+#[doc(inline)]
+pub use raft_sim_runtime::{Cluster, ClusterBuilder, NamedGroups, runtime};
+#[cfg(feature = "runtime")]
+pub use simulation::{Random, Simulation};
+pub use systems::systems;

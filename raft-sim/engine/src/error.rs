@@ -104,7 +104,8 @@ impl CliError {
     }
 
     /// Converts an output error so that its message refers to `flag` instead of `--out`.
-    pub(crate) fn for_flag(self, flag: &'static str) -> Self {
+    #[doc(hidden)]
+    pub fn for_flag(self, flag: &'static str) -> Self {
         match self {
             Self::BadOutput { path, why } => Self::BadValue {
                 what: flag.to_owned(),

@@ -11,7 +11,7 @@ const COMMAND_MARKERS: [&str; 3] = ["##", "##vso", "##teamcity"];
 ///
 /// JSON and EDN have the same escape, and can contain these characters only in strings. A document
 /// in either format therefore keeps its value.
-pub(crate) fn neutralised(text: &str) -> String {
+pub fn neutralised(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     let mut is_indentation = true;
     for (at, c) in text.char_indices() {

@@ -79,7 +79,8 @@ impl Exit {
     }
 
     /// Returns the `exit` field of a command's JSON report.
-    pub(crate) fn to_json(self) -> Value {
+    #[doc(hidden)]
+    pub fn to_json(self) -> Value {
         json!({ "code": self.code(), "name": self.name() })
     }
 

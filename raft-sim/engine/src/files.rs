@@ -78,7 +78,7 @@ pub fn write(path: &Path, content: &[u8]) -> Result<(), CliError> {
 
 /// Returns whether `path` leads to the standard output of this process, as `/dev/stdout` does.
 #[cfg(unix)]
-pub(crate) fn is_stdout(path: &Path) -> bool {
+pub fn is_stdout(path: &Path) -> bool {
     use std::os::{fd::AsFd, unix::fs::MetadataExt};
 
     let identity =
@@ -104,7 +104,7 @@ pub fn read(path: &Path) -> Result<String, CliError> {
 }
 
 /// Reads a file, or a pipe up to its end.
-pub(crate) fn read_bytes(path: &Path) -> Result<Vec<u8>, CliError> {
+pub fn read_bytes(path: &Path) -> Result<Vec<u8>, CliError> {
     let mut bytes = Vec::new();
     let read =
         fs::File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
@@ -118,7 +118,7 @@ pub(crate) fn read_bytes(path: &Path) -> Result<Vec<u8>, CliError> {
 }
 
 /// Decodes the content of a file that a person may have saved, as described at [`read`].
-pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
+pub fn decode(bytes: &[u8]) -> Result<String, String> {
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => String::from_utf16le(rest).ok(),
         [0xfe, 0xff, rest @ ..] => String::from_utf16be(rest).ok(),

@@ -7,7 +7,7 @@
 use std::{
     cell::{Cell, RefCell},
     panic::{self, PanicHookInfo},
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::Once,
 };
 
@@ -16,6 +16,14 @@ use crate::{
     schedule::Schedule,
     system::{System, panic_text},
 };
+
+/// The directories of the simulator's own code.
+const OUR_SOURCES: [&str; 4] =
+    ["raft-sim/src", "raft-sim/engine/src", "raft-sim/explore/src", "raft-sim/runtime/src"];
+
+/// The directories within [`OUR_SOURCES`] that belong to a system under test.
+const SYSTEM_SOURCES: [&str; 2] =
+    ["raft-sim/engine/src/adapter/process", "raft-sim/engine/src/systems/naive"];
 
 /// A panic or hang that ended a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,11 +53,10 @@ impl Crash {
     /// test.
     #[must_use]
     pub fn is_ours(&self) -> bool {
-        let ours = Path::new("raft-sim/src");
-        let systems = [ours.join("adapter").join("process"), ours.join("systems").join("naive")];
         // The path may be absolute or relative to the workspace, so search for a substring.
-        let within = |part: &Path| self.file.to_string_lossy().contains(&*part.to_string_lossy());
-        within(ours) && !systems.iter().any(|system| within(system))
+        let file = self.file.to_string_lossy();
+        let within = |directory: &&str| file.contains(directory);
+        OUR_SOURCES.iter().any(within) && !SYSTEM_SOURCES.iter().any(within)
     }
 }
 
@@ -139,7 +146,7 @@ pub fn first_panic(work: impl FnOnce()) -> Option<CaughtPanic> {
 }
 
 /// Calls `work` and catches its panic silently. The error reads `panics at FILE:LINE: MESSAGE`.
-pub(crate) fn catch<T>(work: impl FnOnce() -> T) -> Result<T, String> {
+pub fn catch<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     guarded(|| panic::catch_unwind(panic::AssertUnwindSafe(work))).map_err(|payload| {
         let Location { file, line } = take_location();
         let message = panic_text(payload.as_ref());
@@ -158,7 +165,7 @@ pub fn judge(outcome: Box<RunOutcome>) -> Result<Box<RunOutcome>, Crash> {
 
 /// Returns the panic that ended a run, if any. Must be called on the same thread, immediately after
 /// [`guarded`].
-pub(super) fn crash_of(outcome: &RunOutcome) -> Option<Crash> {
+pub fn crash_of(outcome: &RunOutcome) -> Option<Crash> {
     let Verdict::Panic { message, node, event, at } = &outcome.verdict else { return None };
     let Location { file, line } = take_location();
     Some(Crash { file, line, message: message.clone(), node: *node, event: *event, at_ns: *at })
@@ -182,10 +189,12 @@ mod tests {
     #[test]
     fn panics_of_the_simulator_are_not_attributed_to_the_system() {
         let is_ours = |file: &str| Crash { file: file.into(), ..Crash::default() }.is_ours();
-        assert!(is_ours("raft-sim/src/world/mod.rs"));
-        assert!(is_ours("/somewhere/raft-sim/src/world/net/link.rs"));
-        assert!(!is_ours("raft-sim/src/adapter/process/core/mod.rs"));
-        assert!(!is_ours("raft-sim/src/systems/naive/replication.rs"));
+        assert!(is_ours("raft-sim/engine/src/world/mod.rs"));
+        assert!(is_ours("/somewhere/raft-sim/engine/src/world/net/link.rs"));
+        assert!(is_ours("raft-sim/runtime/src/runtime/world/mod.rs"));
+        assert!(is_ours("raft-sim/src/fuzz/trial.rs"));
+        assert!(!is_ours("raft-sim/engine/src/adapter/process/core/mod.rs"));
+        assert!(!is_ours("raft-sim/engine/src/systems/naive/replication.rs"));
         assert!(!is_ours("raft-core/src/node/mod.rs"));
         assert!(!is_ours("/users/own/raft.rs"));
     }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// The part of Raft, or of the system around it, that a fact is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Topic {
+pub enum Topic {
     Election,
     Replication,
     Snapshot,
@@ -29,22 +29,24 @@ pub(crate) enum Topic {
 /// The parts of a run that a violation is about.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Subject {
+#[doc(hidden)]
+pub struct Subject {
     /// The nodes involved, the most important first.
-    pub(crate) nodes: Vec<u64>,
-    pub(crate) terms: BTreeSet<u64>,
-    pub(crate) entries: BTreeSet<u64>,
-    pub(crate) operations: BTreeSet<u64>,
-    pub(crate) sessions: BTreeSet<u64>,
-    pub(crate) keys: BTreeSet<u64>,
-    pub(crate) topics: BTreeSet<Topic>,
+    pub nodes: Vec<u64>,
+    pub terms: BTreeSet<u64>,
+    pub entries: BTreeSet<u64>,
+    pub operations: BTreeSet<u64>,
+    pub sessions: BTreeSet<u64>,
+    pub keys: BTreeSet<u64>,
+    pub topics: BTreeSet<Topic>,
     /// The named group in which the violation occurred.
-    pub(crate) group: Option<String>,
+    pub group: Option<String>,
 }
 
 /// The description of a violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Details {
+#[doc(hidden)]
+pub struct Details {
     pub(crate) text: String,
     /// `None` if the oracle only passes on a text, such as an error of the system under test.
     pub(crate) subject: Option<Box<Subject>>,
@@ -52,18 +54,19 @@ pub(crate) struct Details {
 
 impl Details {
     /// Passes on a `text` whose subject the oracle does not know.
-    pub(crate) fn quote(text: impl Into<String>) -> Self {
+    pub fn quote(text: impl Into<String>) -> Self {
         Self { text: text.into(), subject: None }
     }
 
     /// Makes the text a part of a longer one.
-    pub(crate) fn within(self, sentence: impl FnOnce(&str) -> String) -> Self {
+    pub fn within(self, sentence: impl FnOnce(&str) -> String) -> Self {
         Self { text: sentence(&self.text), ..self }
     }
 }
 
 /// A description that can state its subject.
-pub(crate) trait About {
+#[doc(hidden)]
+pub trait About {
     /// Adds `parts` to the subject.
     fn about(self, parts: &[&dyn Part]) -> Details;
 }
@@ -85,19 +88,22 @@ impl About for String {
 }
 
 /// A value that a violation can be about.
-pub(crate) trait Part {
+#[doc(hidden)]
+pub trait Part {
     fn add_to(&self, subject: &mut Subject);
 }
 
 /// The number of a client operation.
-pub(crate) struct Op(pub(crate) u64);
+#[doc(hidden)]
+pub struct Op(pub u64);
 
 /// The number of a key of the workload.
 pub(crate) struct Key(pub(crate) u64);
 
 /// The name of a group.
 #[cfg(feature = "runtime")]
-pub(crate) struct InGroup<'a>(pub(crate) &'a str);
+#[doc(hidden)]
+pub struct InGroup<'a>(pub &'a str);
 
 impl Part for NodeId {
     fn add_to(&self, subject: &mut Subject) {

@@ -130,18 +130,21 @@ impl System {
 
     /// Creates a system called `name` for an application of `raft-runtime`, which `run` executes.
     #[cfg(feature = "runtime")]
-    pub(crate) fn running(name: &'static str, run: Run) -> Self {
+    #[doc(hidden)]
+    pub fn running(name: &'static str, run: Run) -> Self {
         let core = Self::variant::<crate::process::core::Core>(name, 0);
         Self { profile: "mixed-runtime", executor: Executor::Runtime(run), ..core }
     }
 
     /// Returns whether this system runs whole servers and clients of `raft-runtime`.
-    pub(crate) const fn is_runtime(&self) -> bool {
+    #[doc(hidden)]
+    pub const fn is_runtime(&self) -> bool {
         !matches!(self.executor, Executor::World(_))
     }
 
     /// Returns whether this system's nodes are those of `raft-core`.
-    pub(crate) const fn is_core(&self) -> bool {
+    #[doc(hidden)]
+    pub const fn is_core(&self) -> bool {
         matches!(self.executor, Executor::World(ProcessFns { is_core: true, .. }))
     }
 
@@ -171,17 +174,20 @@ impl System {
     }
 
     /// Returns the rules that a run of this system with `options` does not check.
-    pub(crate) fn disabled_rules(&self, options: &RunOptions) -> Vec<Rule> {
+    #[doc(hidden)]
+    pub fn disabled_rules(&self, options: &RunOptions) -> Vec<Rule> {
         self.ignored.with(&options.without).iter().collect()
     }
 
     /// Returns the flags that disable the same rules as a run with `options`.
-    pub(crate) fn disabling_flags(&self, options: &RunOptions) -> String {
+    #[doc(hidden)]
+    pub fn disabling_flags(&self, options: &RunOptions) -> String {
         Rule::disabling_flags(&self.disabled_rules(options))
     }
 
     /// Returns the ids of the [disabled rules](Self::disabled_rules).
-    pub(crate) fn disabled_ids(&self, options: &RunOptions) -> Vec<&'static str> {
+    #[doc(hidden)]
+    pub fn disabled_ids(&self, options: &RunOptions) -> Vec<&'static str> {
         self.disabled_rules(options).into_iter().map(Rule::id).collect()
     }
 
@@ -192,7 +198,8 @@ impl System {
     }
 
     /// Returns the command-line flag and value that select this system.
-    pub(crate) const fn flag(&self) -> (&'static str, &'static str) {
+    #[doc(hidden)]
+    pub const fn flag(&self) -> (&'static str, &'static str) {
         match self.command {
             Some(command) => ("--command", command),
             None => ("--system", self.name),
@@ -237,7 +244,8 @@ impl System {
     }
 
     /// Runs `schedule` like [`System::run`]. A system of bare nodes also records `timeline`.
-    pub(crate) fn run_with(
+    #[doc(hidden)]
+    pub fn run_with(
         &self,
         schedule: &Schedule,
         options: &RunOptions,
@@ -262,10 +270,12 @@ impl System {
 }
 
 /// The start of the message for a system that hangs. The duration without progress follows it.
-pub(crate) const HANGS: &str = "it does not come back from a step";
+#[doc(hidden)]
+pub const HANGS: &str = "it does not come back from a step";
 
 /// Builds the outcome of a run that panicked or hung at `place`, with the trace up to that point.
-pub(crate) fn cut_short(place: &Place, message: String) -> RunOutcome {
+#[doc(hidden)]
+pub fn cut_short(place: &Place, message: String) -> RunOutcome {
     let (event, at, node) = place.get();
     RunOutcome {
         verdict: Verdict::Panic { message, node, event, at },
@@ -280,7 +290,8 @@ pub(crate) fn cut_short(place: &Place, message: String) -> RunOutcome {
     }
 }
 
-pub(crate) fn panic_text(payload: &(dyn Any + Send)) -> String {
+#[doc(hidden)]
+pub fn panic_text(payload: &(dyn Any + Send)) -> String {
     if let Some(text) = payload.downcast_ref::<&str>() {
         (*text).to_owned()
     } else if let Some(text) = payload.downcast_ref::<String>() {
@@ -290,12 +301,13 @@ pub(crate) fn panic_text(payload: &(dyn Any + Send)) -> String {
     }
 }
 
-/// Returns the path by which another crate can name a type. `type_name` includes the private modules
-/// that group this crate's public ones.
+/// Returns the path by which a user can name a type. `type_name` includes this internal package, and
+/// the private modules that group its public ones.
 fn public_path(type_name: &str) -> String {
     type_name
-        .replace("raft_sim::adapter::", "raft_sim::")
-        .replace("raft_sim::systems::", "raft_sim::")
+        .replace("raft_sim_engine::adapter::", "raft_sim::")
+        .replace("raft_sim_engine::systems::", "raft_sim::")
+        .replace("raft_sim_engine::", "raft_sim::")
 }
 
 #[cfg(test)]

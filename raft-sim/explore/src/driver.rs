@@ -8,9 +8,9 @@ use std::collections::VecDeque;
 
 use raft_cluster::{Checks, Cluster, Disk, Server, hard_state};
 use raft_core::{Configuration, Envelope, Input, LogIndex, NodeId, Options, Output, Role};
+use raft_sim_engine::guard;
 
 use super::{Violation, safety::View};
-use crate::fuzz::guard;
 
 /// The election timeout. The core adds a random delay to a fixed timeout of 16 ns or more, and this
 /// world must contain no randomness.
@@ -23,7 +23,7 @@ pub(super) const COMMIT_NOTICE_NS: u64 = 1_000_000_000;
 pub(super) const PAYLOAD: &str = "x";
 
 /// The rule that a node violates by panicking.
-pub(crate) const PANIC_RULE: &str = "panic";
+pub const PANIC_RULE: &str = "panic";
 
 /// The number of inputs and outputs after which a node is assumed to be in an endless loop.
 const WORK_MAX: usize = 10_000;

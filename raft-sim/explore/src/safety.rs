@@ -4,9 +4,9 @@
 //! checked once, however many states of the world share it.
 
 use raft_core::{NodeId, Term};
+use raft_sim_engine::collections::FixedMap;
 
 use super::{Violation, visited::Numbered};
-use crate::collections::FixedMap;
 
 /// The part of a server's state that the rules read. A log is the list of its entries' terms.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -17,24 +17,24 @@ const BATCH_FINDS: usize = 64 * BATCH;
 
 /// How much a search has done so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct Size {
+pub struct Size {
     /// The distinct states found.
-    pub(crate) states: u64,
+    pub states: u64,
     /// The states that were found but not expanded yet.
-    pub(crate) queued: u64,
+    pub queued: u64,
     /// The steps taken, including those that led to a known state.
-    pub(crate) transitions: u64,
+    pub transitions: u64,
     /// The distinct states of single servers.
     pub(crate) server_states: u64,
     /// Every execution of at most this many steps has been checked.
-    pub(crate) depth: u64,
+    pub depth: u64,
     /// An estimate of the memory that the search needs to continue.
-    pub(crate) memory_bytes: u64,
+    pub memory_bytes: u64,
 }
 
 /// The result of a finished search.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub enum End {
     /// No execution within the bounds breaks a rule.
     Complete,
     Violation(Counterexample),
@@ -42,18 +42,18 @@ pub(crate) enum End {
 
 /// An execution that breaks a rule. No execution with fewer steps breaks any rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Counterexample {
+pub struct Counterexample {
     #[serde(flatten)]
-    pub(crate) violation: Violation,
+    pub violation: Violation,
     /// A sentence for each step.
-    pub(crate) steps: Vec<String>,
+    pub steps: Vec<String>,
     /// The execution as a scenario script.
-    pub(crate) script: String,
+    pub script: String,
 }
 
 /// A search in progress.
 #[derive(Debug)]
-pub(crate) struct Search {
+pub struct Search {
     pub(super) world: World,
     visited: Visited,
     /// The offset of the next state to expand.
@@ -67,7 +67,7 @@ pub(crate) struct Search {
 
 impl Search {
     /// Starts a search. Fails if the nodes cannot boot.
-    pub(crate) fn new(bounds: Bounds, merge: Merge) -> Result<Self, String> {
+    pub fn new(bounds: Bounds, merge: Merge) -> Result<Self, String> {
         let (world, first) = World::new(bounds, merge)?;
         let mut visited = Visited::default();
         let mut bytes = Vec::new();
@@ -78,7 +78,7 @@ impl Search {
         Ok(Self { world, visited, cursor: 0, depth_end, depth: 0, expanded: 0, transitions: 0 })
     }
 
-    pub(crate) fn size(&self) -> Size {
+    pub fn size(&self) -> Size {
         let World { servers, safety, .. } = &self.world;
         let states = self.visited.len() as u64;
         let memory = self.visited.bytes_with(BATCH_FINDS) + servers.bytes() + safety.bytes();
@@ -94,7 +94,7 @@ impl Search {
 
     /// Expands a few states, so that the caller can show progress or stop. Returns the result once
     /// the search has finished.
-    pub(crate) fn advance(&mut self) -> Option<End> {
+    pub fn advance(&mut self) -> Option<End> {
         let nodes = self.world.bounds.nodes;
         // These buffers are reused for every state of the batch.
         let mut state = State::default();

@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use raft_cluster::Server;
 use raft_core::{Envelope, Persist, Role};
+use raft_sim_engine::collections::FixedMap;
 
 use super::{
     Violation,
@@ -11,10 +12,9 @@ use super::{
     safety::View,
     visited::Numbered,
 };
-use crate::collections::FixedMap;
 
 /// The rule that is violated if two states with equal digests behave differently.
-pub(crate) const DIGEST_RULE: &str = "semantic-digest";
+pub const DIGEST_RULE: &str = "semantic-digest";
 
 /// An estimate of the memory of one stored server, with its node, disk and key.
 const SERVER_BYTES: usize = 6 << 10;
@@ -23,7 +23,7 @@ const ITEM_BYTES: usize = 192;
 
 /// When two states of a server count as one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Merge {
+pub enum Merge {
     /// Their nodes have equal semantic digests, and their disks have equal contents.
     Digest,
     /// Their nodes are also equal in every field. States that only `Digest` would merge are checked

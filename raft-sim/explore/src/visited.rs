@@ -6,8 +6,7 @@ use std::{
 };
 
 use hashbrown::HashTable;
-
-use crate::collections::FixedHasher;
+use raft_sim_engine::collections::FixedHasher;
 
 fn hash_of(value: &(impl Hash + ?Sized)) -> u64 {
     FixedHasher::default().hash_one(value)

@@ -1,4 +1,5 @@
 //! Explanations of runs. A traced run records [`evidence`], which [`story`] turns into sentences.
 
-pub(crate) mod evidence;
 pub mod story;
+
+pub(crate) use raft_sim_engine::explain::evidence;

@@ -232,7 +232,7 @@ impl Script<'_> {
     /// Exports the fault of `line`. `leader` is the node that led before the fault.
     fn fault(&mut self, line: &Line, leader: Option<u64>) {
         let value = line.rest.get("fault").unwrap_or(&Value::Null);
-        let Ok(fault) = Fault::deserialize(value) else {
+        let Some(fault) = Fault::of_value(value) else {
             self.comment(&format!("omitted because scripts cannot express it: {value}"));
             return;
         };

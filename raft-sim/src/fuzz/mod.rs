@@ -31,8 +31,6 @@ pub mod fingerprint;
 #[doc(hidden)]
 pub mod gate;
 #[doc(hidden)]
-pub mod guard;
-#[doc(hidden)]
 pub mod kin;
 pub mod known;
 #[doc(hidden)]
@@ -63,6 +61,8 @@ use gate::Vacuous;
 use known::Known;
 pub(crate) use pool::watched;
 use pool::{RunStatus, StopReason};
+#[doc(hidden)]
+pub use raft_sim_engine::guard;
 use recipe::Recipe;
 use serde::{Deserialize, Serialize};
 use trial::{Ended, Failure, Trial};

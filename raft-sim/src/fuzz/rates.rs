@@ -6,7 +6,10 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use super::fingerprint::Fingerprint;
-use crate::schedule::plan::{AxisId, Plan};
+use crate::{
+    schedule::plan::{AxisId, Plan},
+    story::words,
+};
 
 /// The maximum number of correlations reported per finding.
 const SHOWN_MAX: usize = 3;
@@ -99,44 +102,7 @@ fn trait_phrase(name: &str, is_present: bool) -> String {
         return format!("{with} {voters} voter{}", if voters == "1" { "" } else { "s" });
     }
     let axis = AxisId::ALL.iter().find(|axis| axis.name() == name);
-    format!("{with} {}", axis.map_or(name, |&axis| axis_name(axis)))
-}
-
-const fn axis_name(axis: AxisId) -> &'static str {
-    match axis {
-        AxisId::Loss => "lost messages",
-        AxisId::Duplicate => "duplicated messages",
-        AxisId::Delay => "delayed messages",
-        AxisId::Hold => "long-delayed messages",
-        AxisId::Clog => "stalled links",
-        AxisId::Partition => "partitions",
-        AxisId::Crash => "crashes",
-        AxisId::PowerLoss => "power losses",
-        AxisId::ClusterPowerLoss => "power losses of the whole cluster",
-        AxisId::Pause => "process pauses",
-        AxisId::Drift => "clock drift",
-        AxisId::DiskLatency => "stalling disks",
-        AxisId::DiskReorder => "reordered disk writes",
-        AxisId::SlowNode => "a slow node",
-        AxisId::Snapshots => "snapshots",
-        AxisId::Membership => "membership changes",
-        AxisId::Leadership => "leadership changes",
-        AxisId::MixedVersions => "mixed versions",
-        AxisId::Poison => "commands that fail in every state machine",
-        AxisId::Replace => "lost disks",
-        AxisId::Recovery => "a lost majority",
-        AxisId::Admission => "tight admission limits",
-        AxisId::SnapshotPolicy => "snapshots on request",
-        AxisId::StorePressure => "full or failing storage",
-        AxisId::Unreachable => "reports of unreachable peers",
-        AxisId::Disable => "disabled nodes",
-        AxisId::ConditionalChanges => "conditional membership changes",
-        AxisId::Founding => "a cluster that bootstraps during the run",
-        AxisId::Connections => "connection faults",
-        AxisId::ClientFaults => "client faults",
-        AxisId::Operations => "operations on servers",
-        AxisId::Corruption => "corrupt files",
-    }
+    format!("{with} {}", axis.map_or(name, |&axis| words::axis(axis)))
 }
 
 /// Counts how many runs enabled each kind of fault or notable setting, both overall and within each

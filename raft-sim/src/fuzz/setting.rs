@@ -9,12 +9,9 @@ mod regions;
 use raft_json::Value;
 
 use super::recipe::{RecipeError, Setting, nanoseconds};
-use crate::{
-    schedule::{
-        check::Limit,
-        plan::{AxisId, Plan},
-    },
-    trace::document::typed,
+use crate::schedule::{
+    check::Limit,
+    plan::{AxisId, Plan},
 };
 
 /// The paths of the fields that hold a probability in units of 2^-32, each with the kind of fault
@@ -121,7 +118,7 @@ pub(crate) fn set_all(plan: &Plan, settings: &[Setting]) -> Result<Plan, RecipeE
         };
         set(&mut tree, setting, field)?;
         // This can fail only if a number does not fit the field's type.
-        new = typed(&tree).map_err(|_| {
+        new = Plan::of_all_fields(&tree).ok_or_else(|| {
             let low = new.limits().iter().find(|l| l.field == field).map_or(0, |l| l.low);
             out_of_range(setting, low, u64::from(u32::MAX), &generated)
         })?;

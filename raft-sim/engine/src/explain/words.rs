@@ -9,13 +9,14 @@ use crate::{
     explain::evidence::{Obstacle, plain},
     schedule::{
         Fault, Incident, Operation,
+        plan::AxisId,
         strike::{Hanging, LogBytes, Moment, Oddity, Strike},
     },
     workload::kv::Call,
 };
 
 /// The start of the description of an operator's request.
-pub(super) const OPERATOR_ASKS: &str = "an operator asks";
+pub const OPERATOR_ASKS: &str = "an operator asks";
 
 /// Escapes the control and text-direction characters in untrusted `text`, so that a terminal or
 /// editor displays them instead of acting on them. Newlines are kept.
@@ -78,19 +79,19 @@ fn differing_fields(reason: &str) -> Option<String> {
 }
 
 /// Returns the words of `text` that contain no digits and are not units of time.
-pub(crate) fn without_numbers(text: &str) -> Vec<&str> {
+pub fn without_numbers(text: &str) -> Vec<&str> {
     let words = text.split(|c: char| c.is_whitespace() || ",;:()".contains(c));
     let is_unit = |word: &str| ["", "ns", "µs", "ms", "s", "min", "h"].contains(&word);
     words.filter(|word| !is_unit(word) && !word.contains(|c: char| c.is_ascii_digit())).collect()
 }
 
 /// Returns the kind of the file `name`, which is that name up to its first digit.
-pub(crate) fn file_kind(name: &str) -> &str {
+pub fn file_kind(name: &str) -> &str {
     name.split(|c: char| c.is_ascii_digit()).next().unwrap_or(name)
 }
 
 /// Formats a role, given its name in traces.
-pub(super) fn role(name: &str) -> String {
+pub fn role(name: &str) -> String {
     plain::split_camel_case(name).replace(' ', "-")
 }
 
@@ -117,7 +118,7 @@ pub fn count(n: u64, noun: &str) -> String {
 }
 
 /// Formats a number of repetitions, for example `once` or `3 times`.
-pub(super) fn times(count: usize) -> String {
+pub fn times(count: usize) -> String {
     if count == 1 { "once".to_owned() } else { format!("{count} times") }
 }
 
@@ -286,7 +287,7 @@ fn describe_incident(node: u64, incident: Incident) -> String {
     }
 }
 
-pub(super) fn obstacle(obstacle: Obstacle) -> String {
+pub fn obstacle(obstacle: Obstacle) -> String {
     match obstacle {
         Obstacle::Down(n) => format!("n{n} is down"),
         Obstacle::Paused(n) => format!("n{n} is paused"),
@@ -298,7 +299,7 @@ pub(super) fn obstacle(obstacle: Obstacle) -> String {
 }
 
 /// Describes the cut links. Nodes that have lost their links to the same peers are listed together.
-pub(super) fn cut(links: &[(u64, u64)]) -> String {
+pub fn cut(links: &[(u64, u64)]) -> String {
     let mut remaining: BTreeSet<(u64, u64)> = links.iter().copied().collect();
     let mut parts = Vec::new();
     let side = |all: &[u64]| if all.len() == 1 { nodes(all) } else { format!("({})", nodes(all)) };
@@ -377,6 +378,45 @@ fn describe_override(oddity: &Oddity) -> String {
              cluster"
                 .to_owned()
         }
+    }
+}
+
+/// Describes a kind of fault as a phrase that follows "with" or "without".
+#[must_use]
+pub const fn axis(axis: AxisId) -> &'static str {
+    match axis {
+        AxisId::Loss => "lost messages",
+        AxisId::Duplicate => "duplicated messages",
+        AxisId::Delay => "delayed messages",
+        AxisId::Hold => "long-delayed messages",
+        AxisId::Clog => "stalled links",
+        AxisId::Partition => "partitions",
+        AxisId::Crash => "crashes",
+        AxisId::PowerLoss => "power losses",
+        AxisId::ClusterPowerLoss => "power losses of the whole cluster",
+        AxisId::Pause => "process pauses",
+        AxisId::Drift => "clock drift",
+        AxisId::DiskLatency => "stalling disks",
+        AxisId::DiskReorder => "reordered disk writes",
+        AxisId::SlowNode => "a slow node",
+        AxisId::Snapshots => "snapshots",
+        AxisId::Membership => "membership changes",
+        AxisId::Leadership => "leadership changes",
+        AxisId::MixedVersions => "mixed versions",
+        AxisId::Poison => "commands that fail in every state machine",
+        AxisId::Replace => "lost disks",
+        AxisId::Recovery => "a lost majority",
+        AxisId::Admission => "tight admission limits",
+        AxisId::SnapshotPolicy => "snapshots on request",
+        AxisId::StorePressure => "full or failing storage",
+        AxisId::Unreachable => "reports of unreachable peers",
+        AxisId::Disable => "disabled nodes",
+        AxisId::ConditionalChanges => "conditional membership changes",
+        AxisId::Founding => "a cluster that bootstraps during the run",
+        AxisId::Connections => "connection faults",
+        AxisId::ClientFaults => "client faults",
+        AxisId::Operations => "operations on servers",
+        AxisId::Corruption => "corrupt files",
     }
 }
 

@@ -8,18 +8,22 @@ macro_rules! defects {
     ($($variant:ident, $rule:ident, $headline:literal;)+) => {
         /// One way to break a rule.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub(crate) enum Defect { $($variant),+ }
+        #[doc(hidden)]
+        pub enum Defect { $($variant),+ }
 
         impl Defect {
-            pub(crate) const ALL: &'static [Self] = &[$(Self::$variant),+];
+            #[doc(hidden)]
+            pub const ALL: &'static [Self] = &[$(Self::$variant),+];
 
-            pub(crate) const fn rule(self) -> Rule {
+            #[doc(hidden)]
+            pub const fn rule(self) -> Rule {
                 match self { $(Self::$variant => Rule::$rule),+ }
             }
 
             /// The words that start the message. They contain no numbers, because the fingerprint
             /// of a failure is computed from them.
-            pub(crate) const fn headline(self) -> &'static str {
+            #[doc(hidden)]
+            pub const fn headline(self) -> &'static str {
                 match self { $(Self::$variant => $headline),+ }
             }
         }
@@ -177,13 +181,15 @@ defects! {
 impl Defect {
     /// Reports this defect with the message "headline: details".
     #[cold]
-    pub(crate) fn at(self, node: impl Into<Option<NodeId>>, details: Details) -> Check {
+    #[doc(hidden)]
+    pub fn at(self, node: impl Into<Option<NodeId>>, details: Details) -> Check {
         self.report(node.into(), details.within(|text| format!("{}: {text}", self.headline())))
     }
 
     /// Returns the result of a check for this defect, which has failed if there is a `problem`.
     #[cfg(feature = "runtime")]
-    pub(crate) fn check(
+    #[doc(hidden)]
+    pub fn check(
         self,
         node: impl Into<Option<NodeId>>,
         problem: Option<Details>,
@@ -204,7 +210,8 @@ impl Defect {
     }
 
     /// Whether `reason` is a message about this defect.
-    pub(crate) fn describes(self, reason: &str) -> bool {
+    #[doc(hidden)]
+    pub fn describes(self, reason: &str) -> bool {
         reason.starts_with(self.headline())
     }
 }

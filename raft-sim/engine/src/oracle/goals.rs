@@ -5,7 +5,7 @@ use raft_core::{LogIndex, rsm::SessionId};
 use super::{About, Checked, Defect, Details, Op};
 
 /// Something that is still outstanding at the deadline of a phase.
-pub(crate) enum Overdue {
+pub enum Overdue {
     /// A connected majority, in the described state, has not completed a write and a read.
     Majority(String),
     /// The leader's handle has not reported the command at this index.
@@ -18,7 +18,7 @@ pub(crate) enum Overdue {
 }
 
 impl Overdue {
-    pub(crate) fn report(self) -> Checked {
+    pub fn report(self) -> Checked {
         let (defect, problem) = match self {
             Self::Majority(state) => (Defect::NoProgress, Details::quote(state)),
             Self::AppliedCommand(index) => {

@@ -15,7 +15,7 @@ const DISK_WRITES_PER_ROUND: u64 = 4;
 
 /// Checks the replica on `host`, which is the first of its `generation` with the id `cluster`.
 /// `clusters` has the earlier id of each generation.
-pub(crate) fn check_new_history(
+pub fn check_new_history(
     group: &str,
     host: NodeId,
     cluster: ClusterId,
@@ -35,7 +35,7 @@ pub(crate) fn check_new_history(
 }
 
 /// Checks that `host` has opened no empty replica in place of one whose data it had to keep.
-pub(crate) fn check_opening(group: &str, host: NodeId, has_vanished: bool) -> Checked {
+pub fn check_opening(group: &str, host: NodeId, has_vanished: bool) -> Checked {
     let problem = has_vanished.then(|| {
         format!("{host} has an empty replica of group {group}").about(&[&host, &InGroup(group)])
     });
@@ -43,7 +43,7 @@ pub(crate) fn check_opening(group: &str, host: NodeId, has_vanished: bool) -> Ch
 }
 
 /// Checks that a replica has not stopped with an error that no fault explains.
-pub(crate) fn check_stop(group: &str, host: NodeId, unexplained: Option<String>) -> Checked {
+pub fn check_stop(group: &str, host: NodeId, unexplained: Option<String>) -> Checked {
     let problem = unexplained.map(|error| {
         format!("the replica of group {group} on {host} has stopped: {error}")
             .about(&[&host, &InGroup(group)])
@@ -52,7 +52,7 @@ pub(crate) fn check_stop(group: &str, host: NodeId, unexplained: Option<String>)
 }
 
 /// Checks that the `configuration` at `index` gives none of the operator's `learners` a vote.
-pub(crate) fn check_learners(
+pub fn check_learners(
     group: &str,
     mut learners: impl Iterator<Item = NodeId>,
     configuration: &Configuration,
@@ -70,7 +70,7 @@ pub(crate) fn check_learners(
 }
 
 /// Checks that the `live` members have applied the whole log of their `leader`, which has gone idle.
-pub(crate) fn check_idling<'a>(
+pub fn check_idling<'a>(
     group: &str,
     leader: &Node,
     mut live: impl Iterator<Item = &'a Node>,
@@ -91,23 +91,23 @@ pub(crate) fn check_idling<'a>(
 }
 
 /// An idle group that has got a write, has lost its leader, or both.
-pub(crate) struct Awakening<'a> {
-    pub(crate) leader: NodeId,
+pub struct Awakening<'a> {
+    pub leader: NodeId,
     /// The term in which the group went idle. No voter in `other_voters` may have a lower term.
-    pub(crate) term: Term,
-    pub(crate) other_voters: Vec<&'a Node>,
+    pub term: Term,
+    pub other_voters: Vec<&'a Node>,
     /// The time since the leader has failed, if it has.
-    pub(crate) silence_ns: Option<Ns>,
+    pub silence_ns: Option<Ns>,
     /// The time for which the write has waited, if it is pending.
-    pub(crate) waited_ns: Option<Ns>,
-    pub(crate) disk_write_ns: Ns,
+    pub waited_ns: Option<Ns>,
+    pub disk_write_ns: Ns,
     /// The time in which a client tries each server over a connection that has died without notice.
-    pub(crate) search_ns: Ns,
+    pub search_ns: Ns,
 }
 
 impl Awakening<'_> {
     /// Checks that the group is no slower than an active one could be.
-    pub(crate) fn check(&self, group: &str, describe_group: impl FnOnce() -> String) -> Checked {
+    pub fn check(&self, group: &str, describe_group: impl FnOnce() -> String) -> Checked {
         let problem = self.delay().map(|delay| {
             delay.within(|delay| format!("{delay}; {}", describe_group())).about(&[&InGroup(group)])
         });

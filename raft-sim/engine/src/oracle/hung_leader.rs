@@ -12,7 +12,7 @@ const MAJORITY_FACTOR: u64 = 8;
 
 /// The write that a leader waits for.
 #[derive(Clone, Copy)]
-pub(crate) struct PendingWrite {
+pub struct PendingWrite {
     term: Term,
     durable: LogIndex,
     last: LogIndex,
@@ -25,7 +25,7 @@ pub(crate) struct PendingWrite {
 }
 
 /// Checks `node` at the time `now`. `pending` carries the state from one call to the next.
-pub(crate) fn check(pending: &mut Option<PendingWrite>, now: Ns, node: &Node) -> Checked {
+pub fn check(pending: &mut Option<PendingWrite>, now: Ns, node: &Node) -> Checked {
     *pending = track_write(*pending, now, node);
 
     let id = node.id();

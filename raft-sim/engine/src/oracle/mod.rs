@@ -16,11 +16,14 @@ mod defect;
 mod efficiency;
 mod fact;
 #[cfg(feature = "runtime")]
-pub(crate) mod goals;
+#[doc(hidden)]
+pub mod goals;
 #[cfg(feature = "runtime")]
-pub(crate) mod groups;
+#[doc(hidden)]
+pub mod groups;
 #[cfg(feature = "runtime")]
-pub(crate) mod hung_leader;
+#[doc(hidden)]
+pub mod hung_leader;
 #[cfg(test)]
 mod liberties_tests;
 mod liveness;
@@ -32,7 +35,8 @@ mod panel;
 mod rule;
 mod safety;
 #[cfg(feature = "runtime")]
-pub(crate) mod servers;
+#[doc(hidden)]
+pub mod servers;
 mod steps;
 mod strictness;
 #[cfg(test)]
@@ -45,21 +49,23 @@ pub use rule::Rule;
 
 pub(crate) use self::{
     cluster::{Cluster, NodeFaults, NodeState, PendingRequest, RequestKind},
-    defect::Defect,
     fact::Fact,
     liveness::{healthy::LeaderInTerm, progress_under_faults::Progress, stall::Stall},
     monitors::Monitors,
     rule::RuleSet,
     safety::{
         linearizable::{Linearizability, check as check_history},
-        nothing_lost::NEVER_APPLIED,
         restart::compare as compare_restart,
     },
-    strictness::Strictness,
 };
-pub(crate) use crate::subject::{About, Details, Key, Op, Subject};
+#[doc(hidden)]
+pub use self::{defect::Defect, safety::nothing_lost::NEVER_APPLIED, strictness::Strictness};
+pub(crate) use crate::subject::Key;
+#[doc(hidden)]
+pub use crate::subject::{About, Details, Op, Subject};
 #[cfg(feature = "runtime")]
-pub(crate) use crate::subject::{InGroup, Part};
+#[doc(hidden)]
+pub use crate::subject::{InGroup, Part};
 
 use raft_core::NodeId;
 
@@ -94,11 +100,12 @@ pub struct Violation {
 
 /// A violation that an oracle has found, before the event number and time are added.
 #[derive(Clone, Debug)]
-pub(crate) struct Broken {
+#[doc(hidden)]
+pub struct Broken {
     pub(crate) rule: Rule,
     defect: Option<Defect>,
     pub(crate) node: Option<NodeId>,
-    pub(crate) reason: String,
+    pub reason: String,
     pub(crate) subject: Option<Box<Subject>>,
 }
 
@@ -126,7 +133,7 @@ impl Broken {
 
     /// States that the violation occurred in the named group `name`.
     #[cfg(feature = "runtime")]
-    pub(crate) fn in_group(mut self: Box<Self>, name: &str) -> Box<Self> {
+    pub fn in_group(mut self: Box<Self>, name: &str) -> Box<Self> {
         if let Some(subject) = &mut self.subject {
             InGroup(name).add_to(subject);
         }
@@ -139,11 +146,13 @@ impl Broken {
 }
 
 /// The result of one check. The error is boxed so that the result is only one word in size.
-pub(crate) type Check = Result<(), Box<Broken>>;
+#[doc(hidden)]
+pub type Check = Result<(), Box<Broken>>;
 
 /// The result of a check, with the defect that it has looked for.
 #[cfg(feature = "runtime")]
-pub(crate) type Checked = (Defect, Check);
+#[doc(hidden)]
+pub type Checked = (Defect, Check);
 
 /// Returns a violation of `rule` at `node`.
 #[cold]

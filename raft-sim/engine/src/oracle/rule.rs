@@ -234,7 +234,8 @@ impl Rule {
     pub const GROUPS: &'static [Self] = Self::ALL.split_at(Self::Watches as usize + 1).0;
 
     /// The rules that forbid a step, whether or not it leads to damage.
-    pub(crate) const OF_STEPS: [Self; 6] = [
+    #[doc(hidden)]
+    pub const OF_STEPS: [Self; 6] = [
         Self::TermRespected,
         Self::VoteUpToDate,
         Self::CommitOwnTerm,
@@ -245,7 +246,8 @@ impl Rule {
 
     /// Returns the other rule that can report the same fact as this one. Such failures have one
     /// finding ID, because an accident of the run decides which of the two rules is first.
-    pub(crate) const fn twin(self) -> Option<Self> {
+    #[doc(hidden)]
+    pub const fn twin(self) -> Option<Self> {
         match self {
             Self::OnlyVotersCount => Some(Self::LeaderHoldsDurableQuorum),
             Self::LeaderHoldsDurableQuorum => Some(Self::OnlyVotersCount),
@@ -262,17 +264,20 @@ impl Rule {
     }
 
     /// Returns the flags that disable `rules`, each with a leading space.
-    pub(crate) fn disabling_flags(rules: &[Self]) -> String {
+    #[doc(hidden)]
+    pub fn disabling_flags(rules: &[Self]) -> String {
         rules.iter().map(|rule| format!(" --without-oracle {rule}")).collect()
     }
 
     /// Returns whether this rule requires the cluster as a whole to make progress.
-    pub(crate) const fn is_liveness(self) -> bool {
+    #[doc(hidden)]
+    pub const fn is_liveness(self) -> bool {
         matches!(self, Self::Live | Self::Converges | Self::Healthy | Self::ProgressUnderFaults)
     }
 
     /// Returns whether a group is named after this rule.
-    pub(crate) fn is_group(self) -> bool {
+    #[doc(hidden)]
+    pub fn is_group(self) -> bool {
         self.group() == self
     }
 }

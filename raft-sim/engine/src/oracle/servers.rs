@@ -1,10 +1,11 @@
 //! The rules for a server of the runtime as a whole: its disk, its repair, its handle and its resources.
 
+use core::fmt::Debug;
+
 use raft_core::{
     Input, LogIndex, Node, NodeId, Role, Term,
     driver::{NodeState, SnapshotFile},
 };
-use raft_runtime::engine::Queue;
 
 use super::{About, Checked, Defect, Details};
 use crate::explain::evidence::Topic;
@@ -16,13 +17,13 @@ const FILES_MAX: u64 = 16;
 const SNAPSHOTS_MAX: usize = 6;
 
 /// Checks the start of `node`, which has lost the durable writes that `loss` describes, if any.
-pub(crate) fn check_start(node: NodeId, loss: Option<String>) -> Checked {
+pub fn check_start(node: NodeId, loss: Option<String>) -> Checked {
     Defect::DurableWriteLost.check(node, loss.map(Details::quote))
 }
 
 /// Checks that `leader` did not know of the entries that `follower` has lost in a rollback, because the
 /// follower has replied to it instead of stopping. `term_at` looks up the follower's log.
-pub(crate) fn check_reminder(
+pub fn check_reminder(
     leader: &Node,
     follower: &NodeState,
     term_at: impl Fn(LogIndex) -> Option<Term>,
@@ -52,14 +53,14 @@ pub(crate) fn check_reminder(
 }
 
 /// Checks that `node`, which has set its files aside, has told its operator what was wrong with them.
-pub(crate) fn check_damage_report(node: NodeId, is_reported: bool) -> Checked {
+pub fn check_damage_report(node: NodeId, is_reported: bool) -> Checked {
     let problem =
         || format!("{node} has set its files aside without naming a corrupt one").about(&[&node]);
     Defect::DamageNotReported.check(node, (!is_reported).then(problem))
 }
 
 /// Checks an `input` of `node`, which runs with the certificate of another node.
-pub(crate) fn check_impostor(node: NodeId, input: Option<&Input>) -> Checked {
+pub fn check_impostor(node: NodeId, input: Option<&Input>) -> Checked {
     let problem = match input {
         Some(Input::Receive(envelope)) => {
             let from = envelope.from;
@@ -71,21 +72,13 @@ pub(crate) fn check_impostor(node: NodeId, input: Option<&Input>) -> Checked {
 }
 
 /// Checks a `claim` of `node` that its files are corrupt.
-pub(crate) fn check_corruption(
-    node: NodeId,
-    is_damaged: bool,
-    claim: impl FnOnce() -> String,
-) -> Checked {
+pub fn check_corruption(node: NodeId, is_damaged: bool, claim: impl FnOnce() -> String) -> Checked {
     Defect::FalseCorruption.check(node, (!is_damaged).then(claim).map(Details::quote))
 }
 
 /// Checks that the others have committed an entry before `node` has set its files aside. `noticed_at` is
 /// the highest commit index at the time when the node found its damage.
-pub(crate) fn check_repair(
-    node: NodeId,
-    noticed_at: Option<LogIndex>,
-    commit: LogIndex,
-) -> Checked {
+pub fn check_repair(node: NodeId, noticed_at: Option<LogIndex>, commit: LogIndex) -> Checked {
     let is_early = noticed_at.is_none_or(|index| commit <= index);
     let problem = is_early
         .then(|| format!("nothing was committed since {node} found its damage").about(&[&node]));
@@ -93,7 +86,7 @@ pub(crate) fn check_repair(
 }
 
 /// Checks that a fault explains why the state machine of `node` has failed at `index`.
-pub(crate) fn check_machine_failure(node: NodeId, index: LogIndex, has_cause: bool) -> Checked {
+pub fn check_machine_failure(node: NodeId, index: LogIndex, has_cause: bool) -> Checked {
     let problem = (!has_cause).then(|| {
         format!("{node} stopped applying at index {index} for no reason").about(&[&node, &index])
     });
@@ -101,14 +94,14 @@ pub(crate) fn check_machine_failure(node: NodeId, index: LogIndex, has_cause: bo
 }
 
 /// The term and the end of the log on a disk.
-pub(crate) struct Durable {
-    pub(crate) term: Term,
-    pub(crate) last: LogIndex,
+pub struct Durable {
+    pub term: Term,
+    pub last: LogIndex,
 }
 
 /// Checks that `leader` counts on no entry that a follower does not have. `disk_of` returns the durable
 /// state of each follower that has never lost any.
-pub(crate) fn check_match_indexes(
+pub fn check_match_indexes(
     leader: &NodeState,
     disk_of: impl Fn(NodeId) -> Option<Durable>,
 ) -> Checked {
@@ -128,7 +121,7 @@ pub(crate) fn check_match_indexes(
 
 /// Checks that a handle holds a `Leadership`, for the term `held`, exactly while its `node` leads and
 /// has applied all entries of earlier terms.
-pub(crate) fn check_leadership(node: &Node, held: Option<Term>) -> Checked {
+pub fn check_leadership(node: &Node, held: Option<Term>) -> Checked {
     let id = node.id();
     let is_leader = node.role() == Role::Leader && node.halted().is_none();
     let is_ready = is_leader && node.term_at(node.applied()) == Some(node.term());
@@ -144,7 +137,7 @@ pub(crate) fn check_leadership(node: &Node, held: Option<Term>) -> Checked {
 }
 
 /// Checks that the files with these `names` are not far too many for a log of `entries`.
-pub(crate) fn check_files(node: NodeId, names: &[String], entries: u64) -> Checked {
+pub fn check_files(node: NodeId, names: &[String], entries: u64) -> Checked {
     let snapshots = names.iter().filter(|name| name.parse::<SnapshotFile>().is_ok()).count();
     let is_excessive = snapshots > SNAPSHOTS_MAX || names.len() as u64 > FILES_MAX + entries;
 
@@ -156,7 +149,7 @@ pub(crate) fn check_files(node: NodeId, names: &[String], entries: u64) -> Check
 }
 
 /// Checks that none of the `idle` replicas on `host` caches more bytes than the host allows for all.
-pub(crate) fn check_caches<'a>(
+pub fn check_caches<'a>(
     host: NodeId,
     idle: impl Iterator<Item = &'a Node>,
     budget: u64,
@@ -170,17 +163,17 @@ pub(crate) fn check_caches<'a>(
 }
 
 /// Checks that `node` could restore a backup whose call has succeeded.
-pub(crate) fn check_restore(node: NodeId, error: Option<impl ToString>) -> Checked {
+pub fn check_restore(node: NodeId, error: Option<impl ToString>) -> Checked {
     Defect::BackupIncomplete.check(node, error.map(|error| Details::quote(error.to_string())))
 }
 
 /// Reports that the engine of `process` keeps asking for another turn immediately.
-pub(crate) fn report_spinning(process: &str) -> Checked {
+pub fn report_spinning(process: &str) -> Checked {
     Defect::EngineSpins.check(None, Some(format!("the engine of {process} never waits").about(&[])))
 }
 
 /// Reports that `process` has queued more `jobs` than any bounded queue would hold.
-pub(crate) fn report_backlog(process: &str, queue: Queue, jobs: usize) -> Checked {
+pub fn report_backlog(process: &str, queue: impl Debug, jobs: usize) -> Checked {
     let problem = format!("{jobs} jobs wait in the queue {queue:?} of {process}").about(&[]);
     Defect::ResourcesPileUp.check(None, Some(problem))
 }

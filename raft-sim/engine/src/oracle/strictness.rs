@@ -10,7 +10,8 @@ use crate::{
 
 /// How strictly a run is checked.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Strictness {
+#[doc(hidden)]
+pub struct Strictness {
     /// Whether the schedule contains [`Fault::Strict`].
     pub(crate) on: bool,
     /// The enabled optional checks, as a bit set indexed by `Demand`.
@@ -20,14 +21,14 @@ pub(crate) struct Strictness {
     /// The longest election timeout that the schedule can give any node, in nanoseconds.
     pub(crate) longest_election: Ns,
     /// The longest delay that regions add to a message that waits behind a full window of appends.
-    pub(crate) link_ns: Ns,
+    pub link_ns: Ns,
     /// The longest latency of a link between regions after healing.
-    pub(crate) healed_link_ns: Ns,
+    pub healed_link_ns: Ns,
 }
 
 impl Strictness {
     /// Extracts the strictness settings from `schedule`.
-    pub(crate) fn of(schedule: &Schedule) -> Self {
+    pub fn of(schedule: &Schedule) -> Self {
         let percent = longest_timeout_percent(schedule, Ns::MAX);
         let longest_election = schedule.plan.knobs.election_ns.saturating_mul(percent) / 100;
         let mut strict = Self { longest_election, ..Self::default() };

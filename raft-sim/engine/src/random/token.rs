@@ -15,7 +15,8 @@ pub const GENERATOR: u32 = 1;
 const MIXED_GENERATOR: u32 = 2;
 
 /// Returns the generator number in the tokens of `profile`.
-pub(crate) fn generator_of(profile: &str) -> u32 {
+#[doc(hidden)]
+pub fn generator_of(profile: &str) -> u32 {
     if profile.starts_with("mixed") { MIXED_GENERATOR } else { GENERATOR }
 }
 

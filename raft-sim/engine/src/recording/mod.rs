@@ -64,7 +64,8 @@ pub struct Imported {
     pub outcome: RunOutcome,
     without: RuleSet,
     /// The rules that need steps which a kill has kept out of the recordings.
-    pub(crate) uncheckable: Vec<Rule>,
+    #[doc(hidden)]
+    pub uncheckable: Vec<Rule>,
 }
 
 /// Merges the recordings in the given files and directories into one run. With
@@ -96,7 +97,8 @@ pub fn import_without_rules(
 
 /// Reads each node's recording and only counts its steps. Unlike [`import`], this needs no
 /// memory for each log index.
-pub(crate) fn summarize(paths: &[PathBuf]) -> Result<Vec<Summary>, CliError> {
+#[doc(hidden)]
+pub fn summarize(paths: &[PathBuf]) -> Result<Vec<Summary>, CliError> {
     files::find(paths)?.into_iter().map(node::RecordedNode::summarize).collect()
 }
 

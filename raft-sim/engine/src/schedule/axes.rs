@@ -124,7 +124,8 @@ impl Plan {
     }
 
     /// Caps the slow node's slowdown factor, so that it still responds before clients time out.
-    pub(crate) fn bound_slow_node(&mut self) {
+    #[doc(hidden)]
+    pub fn bound_slow_node(&mut self) {
         if self.disk.slow_node != 0 {
             let bound = self.knobs.election_ns / 2 / self.disk.latency_mean_ns.max(1);
             let bound = u32::try_from(bound).unwrap_or(u32::MAX).max(2);
@@ -134,7 +135,8 @@ impl Plan {
 
     /// Sets the clock error that leases and staleness bounds assume to the plan's actual maximum
     /// drift, with no extra margin.
-    pub(crate) fn bound_clocks(&mut self) {
+    #[doc(hidden)]
+    pub fn bound_clocks(&mut self) {
         let ppm = self.timed.drift_ppb.div_ceil(1_000).max(1);
         let ppm_max = u32::try_from(CLOCK_ERROR_MAX_PPM).unwrap_or(u32::MAX);
         self.knobs.clock_error_ppm = ppm.min(ppm_max);

@@ -101,13 +101,15 @@ impl AxisId {
     pub const OF_NODES: &'static [Self] = Self::ALL.split_at(Self::Connections as usize).0;
 
     /// Returns whether only the system `runtime` has this kind of fault.
-    pub(crate) const fn is_of_runtime(self) -> bool {
+    #[doc(hidden)]
+    pub const fn is_of_runtime(self) -> bool {
         self as usize >= Self::OF_NODES.len()
     }
 
     /// Whether traces and reports list this axis. An axis of the runtime is listed only if it was
     /// `used`, because it means nothing to other systems.
-    pub(crate) const fn is_listed(self, used: bool) -> bool {
+    #[doc(hidden)]
+    pub const fn is_listed(self, used: bool) -> bool {
         used || !self.is_of_runtime()
     }
 

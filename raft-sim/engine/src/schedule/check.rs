@@ -85,20 +85,21 @@ fn time(value: Ns, field: impl Display) -> CheckResult {
 
 /// A numeric field of a plan with its permitted range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Limit {
+#[doc(hidden)]
+pub struct Limit {
     /// The path of the field.
-    pub(crate) field: &'static str,
+    pub field: &'static str,
     /// The current value.
     pub(crate) value: u64,
     /// The minimum permitted value.
-    pub(crate) low: u64,
+    pub low: u64,
     /// The maximum permitted value.
-    pub(crate) high: u64,
+    pub high: u64,
 }
 
 impl Limit {
     /// Returns whether the value is within its range.
-    pub(crate) const fn holds(&self) -> bool {
+    pub const fn holds(&self) -> bool {
         self.low <= self.value && self.value <= self.high
     }
 }
@@ -119,7 +120,8 @@ impl Plan {
     }
 
     /// Returns every numeric field that has a fixed permitted range.
-    pub(crate) fn limits(&self) -> Vec<Limit> {
+    #[doc(hidden)]
+    pub fn limits(&self) -> Vec<Limit> {
         let knobs = &self.knobs;
         let mut limits = Vec::with_capacity(70);
         let mut add = |value, low, high, field| limits.push(Limit { field, value, low, high });

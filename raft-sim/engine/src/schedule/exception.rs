@@ -125,7 +125,8 @@ pub enum Exception {
 
 impl Exception {
     /// Returns the simulated time of an explicit step, or `None` for any other exception.
-    pub(crate) const fn step_time(&self) -> Option<Ns> {
+    #[doc(hidden)]
+    pub const fn step_time(&self) -> Option<Ns> {
         match self {
             Self::Timeout { at_ns, .. }
             | Self::Tick { at_ns, .. }

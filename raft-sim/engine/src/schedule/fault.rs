@@ -231,15 +231,18 @@ pub enum Fault {
 
 impl Fault {
     /// The `node` of an operator request that goes to the current leader.
-    pub(crate) const TO_LEADER: u64 = 0;
+    #[doc(hidden)]
+    pub const TO_LEADER: u64 = 0;
     /// The `node` of a triggered fault whose moment may occur anywhere.
-    pub(crate) const ANY_NODE: u64 = 0;
+    #[doc(hidden)]
+    pub const ANY_NODE: u64 = 0;
     /// An `after_outputs` that lets a step of ordinary size finish before the fault.
     pub(crate) const AFTER_STEP: u64 = 64;
 
     /// Returns whether this fault occurs at its start time. The others configure the whole run,
     /// follow healing or are unknown.
-    pub(crate) const fn is_timed(&self) -> bool {
+    #[doc(hidden)]
+    pub const fn is_timed(&self) -> bool {
         !matches!(
             self,
             Self::Unlike { .. }

@@ -10,7 +10,6 @@ use super::plan::AxisId;
 /// the fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Incident {
     /// Some or all connections of the node are reset.
     Reset,

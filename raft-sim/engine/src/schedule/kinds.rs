@@ -6,6 +6,12 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use super::{Exception, Fault, Operation, strike::Oddity};
 
 impl Fault {
+    /// Reads a fault from a line of a trace. Returns `None` if it is invalid or of an unknown kind.
+    #[doc(hidden)]
+    pub fn of_value(value: &Value) -> Option<Self> {
+        Self::deserialize(value).ok()
+    }
+
     /// The values of `kind` that this release can read.
     pub const KINDS: &'static [&'static str] = &[
         "cut",

@@ -22,6 +22,7 @@ pub(crate) mod migrate;
 mod operation;
 pub mod plan;
 pub mod regions;
+mod renumber;
 pub mod script;
 pub(crate) mod script_fields;
 pub(crate) mod sparse;
@@ -32,8 +33,10 @@ pub use exception::{DiskOpId, Exception, MessageId};
 pub use fault::{Fault, TimedFault};
 pub use generate::swarm;
 #[cfg(feature = "runtime")]
-pub(crate) use generate::theme::Theme;
-pub(crate) use generate::{driver, quiet};
+#[doc(hidden)]
+pub use generate::theme::Theme;
+#[doc(hidden)]
+pub use generate::{driver, quiet};
 pub use incident::Incident;
 pub use operation::{Expectation, Operation};
 use serde::{Deserialize, Serialize};
@@ -134,12 +137,14 @@ impl Schedule {
     pub const VERSION: u32 = 1;
 
     /// Returns whether this schedule lists its steps, see [`Exception::Manual`].
-    pub(crate) fn is_manual(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_manual(&self) -> bool {
         self.exceptions.contains(&Exception::Manual {})
     }
 
     /// Returns what reports call one of this schedule's exceptions.
-    pub(crate) fn exception_noun(&self) -> &'static str {
+    #[doc(hidden)]
+    pub fn exception_noun(&self) -> &'static str {
         if self.is_manual() { "explicit step" } else { "message or disk fault" }
     }
 

@@ -174,7 +174,8 @@ impl Expectation {
 
 impl Operation {
     /// The `to` of a transfer whose target the leader chooses.
-    pub(crate) const ANY_TARGET: u64 = 0;
+    #[doc(hidden)]
+    pub const ANY_TARGET: u64 = 0;
 
     /// Returns the nodes that this request adds, promotes, lists as voters or chooses as the next
     /// leader. For a transfer whose target the leader chooses, that is the id 0.

@@ -446,7 +446,8 @@ impl Plan {
     }
 
     /// Serializes this plan with every field, including those that files omit.
-    pub(crate) fn with_all_fields(&self) -> Value {
+    #[doc(hidden)]
+    pub fn with_all_fields(&self) -> Value {
         let mut tree = json!(self);
         tree["knobs"]["lease"] = json!(self.knobs.lease);
         tree["knobs"]["clock_error_ppm"] = json!(self.knobs.clock_error_ppm);
@@ -467,5 +468,11 @@ impl Plan {
         tree["until_heal"] = json!(self.until_heal);
         tree["reads_at_leader"] = json!(self.reads_at_leader);
         tree
+    }
+
+    /// Reads the result of [`Plan::with_all_fields`], or returns `None` if a value does not fit its field.
+    #[doc(hidden)]
+    pub fn of_all_fields(tree: &Value) -> Option<Self> {
+        Self::deserialize(tree).ok()
     }
 }

@@ -47,10 +47,11 @@ pub struct RegionLink {
 
 /// The latency and bandwidth between two hosts. The default adds no delay.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Route {
-    pub(crate) latency_ns: Ns,
+#[doc(hidden)]
+pub struct Route {
+    pub latency_ns: Ns,
     /// The bandwidth, or 0 for no limit.
-    pub(crate) bytes_per_second: u64,
+    pub bytes_per_second: u64,
 }
 
 impl Route {
@@ -63,7 +64,7 @@ impl Route {
     /// Returns this route as it is after healing. Raft is live only if a round trip is much
     /// shorter than the election timeout (thesis §3.9), so healing limits the latency to a tenth of
     /// `election_ns`, and lifts the limit on bandwidth.
-    pub(crate) fn healed(self, election_ns: Ns) -> Self {
+    pub fn healed(self, election_ns: Ns) -> Self {
         Self { latency_ns: self.latency_ns.min(election_ns / 10), bytes_per_second: 0 }
     }
 }
@@ -76,17 +77,20 @@ impl RegionLink {
 
 impl Regions {
     /// Returns the region of the node at index `n`, counted from 0.
-    pub(crate) fn of_node(&self, n: usize) -> &str {
+    #[doc(hidden)]
+    pub fn of_node(&self, n: usize) -> &str {
         nth(&self.nodes, n)
     }
 
     /// Returns the region of the client with this number.
-    pub(crate) fn of_client(&self, client: usize) -> &str {
+    #[doc(hidden)]
+    pub fn of_client(&self, client: usize) -> &str {
         nth(if self.clients.is_empty() { &self.nodes } else { &self.clients }, client)
     }
 
     /// Returns the route from one region to another.
-    pub(crate) fn route(&self, from: &str, to: &str) -> Route {
+    #[doc(hidden)]
+    pub fn route(&self, from: &str, to: &str) -> Route {
         self.link(from, to).map(RegionLink::route).unwrap_or_default()
     }
 
@@ -104,7 +108,8 @@ impl Regions {
 
     /// Checks that the links connect all regions that exchange messages, which also detects a
     /// misspelt name.
-    pub(crate) fn check(&self) -> Result<(), Impossible> {
+    #[doc(hidden)]
+    pub fn check(&self) -> Result<(), Impossible> {
         let fail = |field: &str, message: String| {
             Err(Impossible { field: format!("regions.{field}"), message })
         };

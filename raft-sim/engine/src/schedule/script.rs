@@ -16,7 +16,8 @@ pub struct Script {
 }
 
 impl Script {
-    pub(crate) fn new(text: &str, continues: bool) -> Self {
+    #[doc(hidden)]
+    pub fn new(text: &str, continues: bool) -> Self {
         let lines = text.trim_start_matches('\u{feff}').lines().map(str::to_owned).collect();
         Self { lines, continues }
     }
@@ -44,7 +45,8 @@ impl Schedule {
     }
 
     /// Returns whether this run begins with a script.
-    pub(crate) const fn has_script(&self) -> bool {
+    #[doc(hidden)]
+    pub const fn has_script(&self) -> bool {
         self.script.is_some()
     }
 }

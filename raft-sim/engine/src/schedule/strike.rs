@@ -40,7 +40,6 @@ pub enum Moment {
 /// The fault that is injected on a node when a [`Moment`] occurs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Strike {
     /// The node's process is killed.
     Kill,
@@ -133,7 +132,6 @@ pub struct LogBytes {
 /// A component of a node that can hang without reporting an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Hanging {
     /// The disk: writes do not complete.
     Disk,

@@ -18,7 +18,8 @@ impl Fault {
 
     /// Returns this fault with [`Fault::LEADER`] replaced by `leader`, or `None` if the fault names
     /// the leader and there is none.
-    pub(crate) fn aimed_at(&self, leader: Option<u64>) -> Option<Self> {
+    #[doc(hidden)]
+    pub fn aimed_at(&self, leader: Option<u64>) -> Option<Self> {
         let mut aimed = self.clone();
         aim(aimed.nodes_mut(), leader)?;
         Some(aimed)
@@ -53,7 +54,8 @@ impl Fault {
     }
 
     /// Returns the kind of fault under which this fault is counted if there is no leader to hit.
-    pub(crate) fn axis_if_missed(&self) -> AxisId {
+    #[doc(hidden)]
+    pub fn axis_if_missed(&self) -> AxisId {
         match self {
             Self::Cut { .. } => AxisId::Partition,
             Self::Clog { .. } => AxisId::Clog,

@@ -3,7 +3,7 @@
 //! `raft-cluster` defines the language, and `world::script` plays a script. This module turns a
 //! script into a schedule, and compares the run with the script's expected output.
 
-pub(crate) mod output;
+pub mod output;
 
 use raft_cluster::script::{Extension, Scenario, Setup};
 
@@ -22,7 +22,7 @@ use crate::{
 
 /// The kinds of fault that change how nodes start or which options they have. They would change the
 /// course of a script, so they are off in a run that begins with one.
-pub(crate) const EXCLUDED_AXES: [AxisId; 7] = [
+pub const EXCLUDED_AXES: [AxisId; 7] = [
     AxisId::Drift,
     AxisId::Snapshots,
     AxisId::SnapshotPolicy,
@@ -36,7 +36,7 @@ pub(crate) const EXCLUDED_AXES: [AxisId; 7] = [
 const EVENTS_MAX: u64 = 200_000;
 
 /// Parses the script `text`, and checks that `system` can perform all of its steps.
-pub(crate) fn parse(text: &str, system: &System) -> Result<Scenario, String> {
+pub fn parse(text: &str, system: &System) -> Result<Scenario, String> {
     let scenario = Scenario::parse_extended(text)?;
     system.check_script(&scenario)?;
 
@@ -49,7 +49,7 @@ pub(crate) fn parse(text: &str, system: &System) -> Result<Scenario, String> {
 }
 
 /// Returns the schedule that runs only the script `text`, which was parsed into `scenario`.
-pub(crate) fn alone(text: &str, scenario: &Scenario, system: &System) -> Schedule {
+pub fn alone(text: &str, scenario: &Scenario, system: &System) -> Schedule {
     let mut schedule =
         swarm::schedule(calm_plan(&scenario.setup), scenario.setup.seed.unwrap_or(0), system.name);
     schedule.faults.clear();
@@ -68,7 +68,7 @@ fn calm_plan(setup: &Setup) -> Plan {
 }
 
 /// Gives `plan` the servers and options of a script.
-pub(crate) fn fit(plan: &mut Plan, setup: &Setup) {
+pub fn fit(plan: &mut Plan, setup: &Setup) {
     let stays = |axis: &AxisId| plan.has(*axis) && !EXCLUDED_AXES.contains(axis);
     let on: Vec<AxisId> = AxisId::ALL.iter().copied().filter(stays).collect();
     plan.keep_only(&on);
@@ -102,7 +102,7 @@ pub(crate) fn fit(plan: &mut Plan, setup: &Setup) {
 }
 
 /// Makes `schedule`, whose plan [fits](fit) the script, begin with `script`.
-pub(crate) fn prepend(schedule: &mut Schedule, script: &Script) {
+pub fn prepend(schedule: &mut Schedule, script: &Script) {
     // The other faults configure nodes or checks for the whole run, including the script.
     schedule.faults.retain(|timed| timed.fault.is_timed());
     schedule.token = None;
@@ -118,7 +118,7 @@ pub(crate) fn prepend(schedule: &mut Schedule, script: &Script) {
 }
 
 /// Returns the fault that a valid `fault` command injects.
-pub(crate) fn fault_of(extension: &Extension) -> Option<Fault> {
+pub fn fault_of(extension: &Extension) -> Option<Fault> {
     let Extension::Fault { kind, fields } = extension else { return None };
     script_fields::fault(kind, fields).ok()
 }

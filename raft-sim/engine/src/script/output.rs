@@ -10,20 +10,20 @@ use raft_json::Value;
 use crate::{outcome::Line, world::script::EVENT};
 
 /// A command that was started, with what the simulator printed for it.
-pub(crate) struct Performed<'a> {
-    pub(crate) command: &'a Command,
-    pub(crate) printed: Vec<&'a str>,
+pub struct Performed<'a> {
+    pub command: &'a Command,
+    pub printed: Vec<&'a str>,
     /// The reason why the command could not be performed, if it could not.
-    pub(crate) failed: Option<&'a str>,
+    pub failed: Option<&'a str>,
     /// Whether the test runner of `raft-core` may be able to perform it.
-    pub(crate) is_unsimulated: bool,
+    pub is_unsimulated: bool,
     /// The reason why an optional command was skipped.
-    pub(crate) remark: Option<&'a str>,
+    pub remark: Option<&'a str>,
 }
 
 impl Performed<'_> {
     /// Returns the printed lines that mean the same on every system.
-    pub(crate) fn portable(&self) -> &[&str] {
+    pub fn portable(&self) -> &[&str] {
         match (&self.command.step, &self.command.extension) {
             (Step::Log(_) | Step::Show { .. }, _) | (_, Some(Extension::Leaders)) => &self.printed,
             // Rejected proposals may precede the result, and a violation may prevent it.
@@ -37,7 +37,7 @@ impl Performed<'_> {
 }
 
 /// Finds the commands of `scenario` in the trace of its run.
-pub(crate) fn performed<'a>(scenario: &'a Scenario, trace: &'a [Line]) -> Vec<Performed<'a>> {
+pub fn performed<'a>(scenario: &'a Scenario, trace: &'a [Line]) -> Vec<Performed<'a>> {
     let groups = trace.chunk_by(|_, next| next.ev != EVENT);
     let of = |(command, lines): (&'a Command, &'a [Line])| {
         let field = |name| lines.iter().filter_map(move |line| line.rest.get(name));
@@ -54,7 +54,7 @@ pub(crate) fn performed<'a>(scenario: &'a Scenario, trace: &'a [Line]) -> Vec<Pe
 }
 
 /// Returns the portable lines of each block.
-pub(crate) fn of_blocks(scenario: &Scenario, performed: &[Performed<'_>]) -> Vec<Vec<String>> {
+pub fn of_blocks(scenario: &Scenario, performed: &[Performed<'_>]) -> Vec<Vec<String>> {
     let mut blocks = vec![Vec::new(); scenario.expected().count()];
     for done in performed {
         blocks[done.command.block].extend(done.portable().iter().map(|line| (*line).to_owned()));
@@ -63,7 +63,7 @@ pub(crate) fn of_blocks(scenario: &Scenario, performed: &[Performed<'_>]) -> Vec
 }
 
 /// Describes the first difference in each block between `outputs` and the expected output.
-pub(crate) fn compare_all(file: &ScriptFile, outputs: &[Vec<String>]) -> Vec<String> {
+pub fn compare_all(file: &ScriptFile, outputs: &[Vec<String>]) -> Vec<String> {
     let mut differences = Vec::new();
     for ((first, expected), printed) in file.expected().zip(outputs) {
         let length = expected.len().max(printed.len());
@@ -77,10 +77,7 @@ pub(crate) fn compare_all(file: &ScriptFile, outputs: &[Vec<String>]) -> Vec<Str
 
 /// Describes the first portable line in each block that differs from the expected output.
 /// Also returns the number of lines that were compared.
-pub(crate) fn compare_portable(
-    scenario: &Scenario,
-    performed: &[Performed<'_>],
-) -> (Vec<String>, usize) {
+pub fn compare_portable(scenario: &Scenario, performed: &[Performed<'_>]) -> (Vec<String>, usize) {
     let mut differences = Vec::new();
     let mut compared = 0;
     for (block, (first, expected)) in scenario.expected().enumerate() {
@@ -112,7 +109,7 @@ pub(crate) fn compare_portable(
 }
 
 /// Describes the first expected line in each block that looks portable, but was not printed there.
-pub(crate) fn unprinted(scenario: &Scenario, performed: &[Performed<'_>]) -> Vec<String> {
+pub fn unprinted(scenario: &Scenario, performed: &[Performed<'_>]) -> Vec<String> {
     let looks_portable = |line: &str| {
         let mut words = line.split(' ').skip(1).peekable();
         let is_log = words.peek() == Some(&"log");

@@ -16,7 +16,8 @@ use raft_core::{
 };
 use raft_json::json;
 
-pub(crate) use self::replica::{Disk, Replica, unknown};
+pub(crate) use self::replica::unknown;
+pub use self::replica::{Disk, Replica};
 use self::replica::{EventKind, SnapshotWrite, Work, Write, id_of, ids_of, unknown_at};
 use crate::{
     explain::evidence::{Evidence, messages, steps},
@@ -37,22 +38,22 @@ const BOOT_EVENT_CODE: u64 = 7;
 
 /// Translates the steps of all replicas of one group into observations.
 #[derive(Debug)]
-pub(crate) struct Reporter {
+pub struct Reporter {
     /// The index up to which entries were committed before the run started.
     inherited_upto: LogIndex,
     /// The successive disks of each node. The oracles know them by their position, counted from 1.
-    pub(crate) incarnations: BTreeMap<NodeId, Vec<Incarnation>>,
+    pub incarnations: BTreeMap<NodeId, Vec<Incarnation>>,
     /// A view whose allocations are reused.
     spare_view: NodeView,
 }
 
 impl Reporter {
-    pub(crate) fn new(inherited_upto: LogIndex) -> Self {
+    pub fn new(inherited_upto: LogIndex) -> Self {
         Self { inherited_upto, incarnations: BTreeMap::new(), spare_view: NodeView::default() }
     }
 
     /// Reports the start of `replica` from its disk, as one event.
-    pub(crate) fn boot(&mut self, watch: &mut Watch, replica: &mut Replica) {
+    pub fn boot(&mut self, watch: &mut Watch, replica: &mut Replica) {
         let node = replica.state.id;
         watch.begin(BOOT_EVENT_CODE, "boot", node.0);
         self.record_inherited(watch, replica);
@@ -88,7 +89,7 @@ impl Reporter {
 
     /// Lets `replica` follow `step`, and reports the step as one event at time `at`, unless it is a
     /// timer without any effect.
-    pub(crate) fn step(&mut self, watch: &mut Watch, replica: &mut Replica, at: Ns, step: &Step) {
+    pub fn step(&mut self, watch: &mut Watch, replica: &mut Replica, at: Ns, step: &Step) {
         let cluster = replica.state.origin.cluster;
         replica.follow(step);
 
@@ -280,7 +281,7 @@ impl Reporter {
 
     /// Converts the contents of a disk whose whole log is in memory.
     #[cfg(feature = "runtime")]
-    pub(crate) fn disk_of(&self, watch: &Watch, log: &raft_core::driver::MemoryLog) -> Disk {
+    pub fn disk_of(&self, watch: &Watch, log: &raft_core::driver::MemoryLog) -> Disk {
         let entries = log.runs().flat_map(|run| run.iter());
         let mut disk = Disk::of(log.hard_state(), ids_upto(watch, log.first().prev()), entries);
         self.normalize_ids(&mut disk.ids);
@@ -298,7 +299,7 @@ impl Reporter {
     /// Returns which of the `possible` contents of its disk `node` has started with. The first of
     /// them has the writes that were reported as durable.
     #[cfg(feature = "runtime")]
-    pub(crate) fn identify_disk(
+    pub fn identify_disk(
         &self,
         watch: &Watch,
         node: &raft_core::Node,

@@ -75,10 +75,10 @@ pub(super) enum Work {
 
 /// The contents of a disk that are known to be durable.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Disk {
-    pub(crate) hard: HardRecord,
+pub struct Disk {
+    pub hard: HardRecord,
     /// The entry ids. Element `i` belongs to log index `i + 1`.
-    pub(crate) ids: Vec<EntryId>,
+    pub ids: Vec<EntryId>,
 }
 
 impl Disk {
@@ -92,7 +92,7 @@ impl Disk {
         Self { hard: record_of(hard), ids }
     }
 
-    pub(crate) fn last(&self) -> u64 {
+    pub fn last(&self) -> u64 {
         self.ids.len() as u64
     }
 
@@ -117,11 +117,11 @@ impl Disk {
 
 /// A node as of its latest step.
 #[derive(Debug)]
-pub(crate) struct Replica {
-    pub(crate) state: NodeState,
-    pub(crate) disk: Disk,
+pub struct Replica {
+    pub state: NodeState,
+    pub disk: Disk,
     /// The number of starts that have been reported.
-    pub(crate) boots: u64,
+    pub boots: u64,
     /// The position of the first entry of each term in the node's log.
     terms: Vec<LogPosition>,
     /// The entries in the node's memory that may not be on its disk when its start is reported.
@@ -149,7 +149,7 @@ impl Replica {
 
     /// Starts to follow `node`, which has just booted from `disk`.
     #[cfg(feature = "runtime")]
-    pub(crate) fn of(node: &raft_core::Node, disk: Disk) -> Self {
+    pub fn of(node: &raft_core::Node, disk: Disk) -> Self {
         let unwritten = LogChange::of(node, LogIndex(disk.last() + 1));
         let mut replica = Self::new(NodeState::of(node), disk, &unwritten);
 
@@ -168,7 +168,7 @@ impl Replica {
     }
 
     /// Returns the term of the entry at `index`, like [`raft_core::Node::term_at`].
-    pub(crate) fn term_at(&self, index: LogIndex) -> Option<Term> {
+    pub fn term_at(&self, index: LogIndex) -> Option<Term> {
         let NodeState { base, last, .. } = self.state;
         if index < base.index || index > last.index {
             return None;
@@ -180,7 +180,7 @@ impl Replica {
     }
 
     /// Adopts the state and the log that the node has after `step`.
-    pub(crate) fn follow(&mut self, step: &Step) {
+    pub fn follow(&mut self, step: &Step) {
         self.state = step.state.clone();
         if let Some(change) = &step.log {
             self.change_log(change);
@@ -241,11 +241,7 @@ impl Replica {
 
     /// Returns the observation that the node is down, with the writes that it had reported as durable.
     #[cfg(feature = "runtime")]
-    pub(crate) fn crashed(
-        &self,
-        power_loss: bool,
-        writes_lost: u64,
-    ) -> crate::oracle::Observation<'_> {
+    pub fn crashed(&self, power_loss: bool, writes_lost: u64) -> crate::oracle::Observation<'_> {
         let Disk { hard, ids: log } = &self.disk;
         let node = self.state.id;
         crate::oracle::Observation::Crashed { node, hard: *hard, log, writes_lost, power_loss }
@@ -254,7 +250,7 @@ impl Replica {
     /// Returns all contents that a crash may leave on the disk: the durable state, and that state
     /// after each further write in flight.
     #[cfg(feature = "runtime")]
-    pub(crate) fn possible_disks(&self) -> Vec<Disk> {
+    pub fn possible_disks(&self) -> Vec<Disk> {
         let mut disks = vec![self.disk.clone()];
         for write in &self.writes {
             let mut next = disks[disks.len() - 1].clone();

@@ -69,7 +69,8 @@ pub fn read_schedule(text: &[u8]) -> Result<Schedule, ReadError> {
 
 /// Reads a schedule like [`read_schedule`], and lets `edit` change its fields before the missing
 /// ones get their defaults.
-pub(crate) fn read_edited_schedule(
+#[doc(hidden)]
+pub fn read_edited_schedule(
     text: &[u8],
     edit: impl FnOnce(&mut Map<String, Value>),
 ) -> Result<Schedule, ReadError> {
@@ -146,7 +147,7 @@ pub(crate) fn value_hash(value: &Value) -> u64 {
 }
 
 /// Converts `value` to a `T`, or returns serde's error message.
-pub(crate) fn typed<T: DeserializeOwned>(value: &Value) -> Result<T, String> {
+pub(super) fn typed<T: DeserializeOwned>(value: &Value) -> Result<T, String> {
     T::deserialize(value).map_err(|error| error.to_string())
 }
 
@@ -288,7 +289,7 @@ mod tests {
     use crate::schedule::{Exception, Fault, swarm};
 
     /// A hand-written schedule with one item of each kind and notes at every level.
-    const EXAMPLE: &str = include_str!("../../testdata/schedules/example.json");
+    const EXAMPLE: &str = include_str!("../../../testdata/schedules/example.json");
 
     fn generated() -> Schedule {
         swarm::schedule(swarm::plan("smoke", 9).unwrap(), 9, "raft-core")

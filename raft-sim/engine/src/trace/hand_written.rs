@@ -10,7 +10,7 @@ mod unique_keys;
 use raft_json::Value;
 use serde::Deserialize;
 
-pub(crate) use self::file_role::FileRole;
+pub use self::file_role::FileRole;
 use super::{note::Note, spelling};
 use crate::{
     files,
@@ -25,7 +25,7 @@ const NAMED_MAX: usize = 10;
 
 /// The marker of a schedule that was written by hand.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct HandWritten {
+pub struct HandWritten {
     /// Whether the file lists its faults. Otherwise they are generated, and need not all apply.
     lists_faults: bool,
 }
@@ -36,7 +36,7 @@ impl HandWritten {
     ///
     /// # Errors
     /// Returns a message that lists the mistakes.
-    pub(crate) fn check(bytes: &[u8], schedule: &Schedule) -> Result<Option<Self>, String> {
+    pub fn check(bytes: &[u8], schedule: &Schedule) -> Result<Option<Self>, String> {
         let text = files::decode(bytes).unwrap_or_default();
         let fields: Value = raft_json::from_str(&text).unwrap_or_default();
         if fields.get("format").is_some() {
@@ -63,7 +63,7 @@ impl HandWritten {
 
     /// Describes the listed faults and exceptions that had no effect in a run that passed, if there
     /// are any. `outcome` must be that of `schedule` on `system`, and have a trace.
-    pub(crate) fn missed_faults(
+    pub fn missed_faults(
         self,
         system: &System,
         schedule: &Schedule,
@@ -117,7 +117,7 @@ fn fault_mistakes(schedule: &Schedule) -> Vec<String> {
 }
 
 /// Describes what is wrong with the nodes that `fault` names, in a cluster of `nodes` nodes.
-pub(crate) fn fault_mistake(fault: &Fault, nodes: u64) -> Option<String> {
+pub fn fault_mistake(fault: &Fault, nodes: u64) -> Option<String> {
     let has_loop = match fault {
         Fault::Cut { links, .. } => links.iter().any(|(from, to)| from == to),
         Fault::Clog { from, to, .. } => from == to,

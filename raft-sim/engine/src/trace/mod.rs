@@ -7,9 +7,11 @@
 pub mod diff;
 pub mod document;
 pub mod error;
-pub(crate) mod hand_written;
+#[doc(hidden)]
+pub mod hand_written;
 mod layout;
-pub(crate) mod note;
+#[doc(hidden)]
+pub mod note;
 pub mod read;
 pub mod record;
 pub mod spelling;

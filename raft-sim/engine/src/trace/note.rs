@@ -10,7 +10,7 @@ use crate::outcome::Line;
 
 /// The meaning of a note.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Note<'a> {
+pub enum Note<'a> {
     /// A node sends a message about the log indexes `first` to `last`.
     Send { kind: &'a str, first: u64, last: u64, to: u64 },
     /// A node issues a disk write. `hard` is the term and vote in the write, if it has them.
@@ -59,15 +59,15 @@ pub(crate) enum Note<'a> {
 
 /// The hard state in a disk write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TermAndVote {
-    pub(crate) term: u64,
+pub struct TermAndVote {
+    pub term: u64,
     /// The candidate that the node has voted for in `term`, if any.
-    pub(crate) vote: Option<u64>,
+    pub vote: Option<u64>,
 }
 
 /// A step of a client operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OperationStep<'a> {
+pub enum OperationStep<'a> {
     /// A client starts the operation.
     Begun { client: u64 },
     /// A node accepts the request. An operator's request has the same note, with its ticket as `op`.
@@ -84,12 +84,12 @@ pub(crate) enum OperationStep<'a> {
 
 impl<'a> Note<'a> {
     /// Classifies the notes of `line`.
-    pub(crate) fn all_in(line: &'a Line) -> impl Iterator<Item = Self> {
+    pub fn all_in(line: &'a Line) -> impl Iterator<Item = Self> {
         texts(line).map(Self::of)
     }
 
     /// Classifies the note `text`.
-    pub(crate) fn of(text: &'a str) -> Self {
+    pub fn of(text: &'a str) -> Self {
         Self::parse(text).unwrap_or(Self::Ignored)
     }
 
@@ -201,13 +201,13 @@ impl<'a> OperationStep<'a> {
 }
 
 /// Returns the notes of `line` as they are stored.
-pub(crate) fn texts(line: &Line) -> impl Iterator<Item = &str> {
+pub fn texts(line: &Line) -> impl Iterator<Item = &str> {
     let out = line.rest.get("out").and_then(Value::as_array);
     out.into_iter().flatten().filter_map(Value::as_str)
 }
 
 /// Returns the inner note of a [`Note::InGroup`] as it would be written for the main group.
-pub(crate) fn for_main_group(inner: &str) -> String {
+pub fn for_main_group(inner: &str) -> String {
     match Note::of(inner) {
         Note::Call { .. } => inner.to_owned(),
         _ => format!("runtime: {inner}"),
@@ -219,7 +219,7 @@ pub(crate) fn for_main_group(inner: &str) -> String {
 
 /// Returns the node that has lost all its data, if `text` reports that, as in
 /// `runtime: n2 has lost its data` or `the disk of n2 is emptied`.
-pub(crate) fn wiped_node(text: &str) -> Option<u64> {
+pub fn wiped_node(text: &str) -> Option<u64> {
     let words: Vec<&str> = text.split(' ').collect();
     match words[..] {
         [node, "has", "lost", "its", ..]
@@ -231,29 +231,29 @@ pub(crate) fn wiped_node(text: &str) -> Option<u64> {
 
 /// Returns whether `text` reports a restore (`a new cluster starts from the backup up to index 9`)
 /// or a forced recovery (`n2 goes on with what it has up to 3/9`).
-pub(crate) fn rewrites_history(text: &str) -> bool {
+pub fn rewrites_history(text: &str) -> bool {
     text.contains("a new cluster starts") || text.contains("goes on with")
 }
 
 /// Returns whether `text` reports that a fault could not be injected, as in
 /// `there is no leader, so nothing happens`.
-pub(crate) fn reports_skipped_fault(text: &str) -> bool {
+pub fn reports_skipped_fault(text: &str) -> bool {
     text.ends_with("so nothing happens")
 }
 
 /// Returns whether `text` names a client session, such as `session 3`.
-pub(crate) fn mentions_session(text: &str) -> bool {
+pub fn mentions_session(text: &str) -> bool {
     text.contains("session ")
 }
 
 /// Returns whether `text` lists the members of any group, as in `log: n1: the members are ...`.
-pub(crate) fn lists_members(text: &str) -> bool {
+pub fn lists_members(text: &str) -> bool {
     text.contains(": the members are")
 }
 
 /// Returns whether a `line` in the log of `server` reports its role (`n1 is leader in term 2`) or
 /// the members of the main group (`the members are ...`).
-pub(crate) fn logs_role_or_members(server: &str, line: &str) -> bool {
+pub fn logs_role_or_members(server: &str, line: &str) -> bool {
     let is_role = line.starts_with(&format!("{server} is ")) && line.contains(" in term ");
     is_role || line.starts_with("the members are")
 }

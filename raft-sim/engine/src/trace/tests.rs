@@ -308,12 +308,13 @@ fn a_recorded_run_is_read_back_and_replays() {
 #[test]
 fn golden_files() {
     // Use a fixed schedule, so that tuning a profile does not change these files.
-    let example = include_bytes!("../../testdata/schedules/example.json");
+    let example = include_bytes!("../../../testdata/schedules/example.json");
     let mut trace = cluster(1);
     trace.header.token = None;
     trace.header.schedule = Some(read_schedule(example).unwrap());
 
-    expect_test::expect_file!["../../testdata/traces/cluster.jsonl"]
+    expect_test::expect_file!["../../../testdata/traces/cluster.jsonl"]
         .assert_eq(&write_trace(&trace));
-    expect_test::expect_file!["../../testdata/traces/node.jsonl"].assert_eq(&write_trace(&node()));
+    expect_test::expect_file!["../../../testdata/traces/node.jsonl"]
+        .assert_eq(&write_trace(&node()));
 }

@@ -31,7 +31,8 @@ const STEP_RULES: &str = "step_rules";
 impl Trace {
     /// Returns the rules that the writer of this trace did not know. A replay must not check them,
     /// because it would otherwise end before the recorded run did.
-    pub(crate) fn later_rules(&self) -> &'static [Rule] {
+    #[doc(hidden)]
+    pub fn later_rules(&self) -> &'static [Rule] {
         if self.header.flags.contains_key(STEP_RULES) { &[] } else { &Rule::OF_STEPS }
     }
 

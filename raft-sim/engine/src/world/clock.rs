@@ -9,7 +9,7 @@ const BILLION: u64 = 1_000_000_000;
 
 /// The local clock of one node.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Clock {
+pub struct Clock {
     origin: Ns,
     /// The absolute drift rate, in parts per billion.
     ppb: u64,
@@ -25,7 +25,7 @@ pub(crate) const fn origin(n: usize) -> Ns {
 impl Clock {
     /// Creates a clock that reads `origin` at simulated time 0 and runs `ppb` parts per billion
     /// fast, or slow if `ppb` is negative. The drift is capped at 50 %.
-    pub(crate) fn new(origin: Ns, ppb: i64) -> Self {
+    pub fn new(origin: Ns, ppb: i64) -> Self {
         Self { origin, ppb: ppb.unsigned_abs().min(BILLION / 2), slow: ppb < 0 }
     }
 
@@ -47,7 +47,7 @@ impl Clock {
     }
 
     /// Returns the clock's reading at simulated time `time`.
-    pub(crate) fn local(&self, time: Ns) -> Ns {
+    pub fn local(&self, time: Ns) -> Ns {
         let drifted = match (self.ppb, self.slow) {
             (0, _) => time,
             (_, false) => time.saturating_add(self.error(time)),
@@ -57,7 +57,7 @@ impl Clock {
     }
 
     /// Returns the earliest simulated time at which the clock reads at least `local`.
-    pub(crate) fn world(&self, local: Ns) -> Ns {
+    pub fn world(&self, local: Ns) -> Ns {
         let target = local.saturating_sub(self.origin);
         if self.ppb == 0 {
             return target;

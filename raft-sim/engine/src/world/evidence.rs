@@ -33,7 +33,7 @@ enum Group {
 
 /// The evidence of the current event, and the state that was last reported for each node.
 #[derive(Debug, Default)]
-pub(crate) struct Recorder {
+pub struct Recorder {
     facts: Vec<u8>,
     /// The time of the latest fact or event.
     time: Ns,
@@ -45,7 +45,7 @@ pub(crate) struct Recorder {
     obstacles: Option<Obstacles>,
     inherited: Inherited,
     /// Whether commands are records of the state machine layer.
-    pub(crate) has_sessions: bool,
+    pub has_sessions: bool,
 }
 
 impl Recorder {
@@ -199,10 +199,7 @@ impl Recorder {
 impl Watch {
     /// Records the facts that `facts` returns. `facts` is called only if the run is traced.
     #[inline]
-    pub(crate) fn record_evidence<I: IntoIterator<Item = Evidence>>(
-        &mut self,
-        facts: impl FnOnce() -> I,
-    ) {
+    pub fn record_evidence<I: IntoIterator<Item = Evidence>>(&mut self, facts: impl FnOnce() -> I) {
         if let Some(recorder) = self.recorder() {
             facts().into_iter().for_each(|fact| recorder.add(&fact));
         }

@@ -5,7 +5,7 @@
 //! schedule determines the run completely.
 
 mod clients;
-pub(crate) mod clock;
+pub mod clock;
 mod diagnosis;
 pub(crate) mod disk;
 mod dispatch;
@@ -18,21 +18,21 @@ mod inspect;
 mod layer;
 mod linearizable;
 mod look;
-pub(crate) mod net;
+pub mod net;
 mod node;
-pub(crate) mod observe;
+pub mod observe;
 mod operator;
 mod phases;
-pub(crate) mod queue;
+pub mod queue;
 mod regions;
-pub(crate) mod script;
-pub(crate) mod timeline;
+pub mod script;
+pub mod timeline;
 
 use core::cell::RefCell;
 
 use clock::Clock;
 use event::{Event, tie};
-pub(crate) use faults::manual::enables_leases;
+pub use faults::manual::enables_leases;
 use node::host::Host;
 use observe::Watch;
 use phases::Stage;
@@ -103,7 +103,7 @@ pub(crate) fn run_kind(
 }
 
 /// Returns the outcome for a schedule that is invalid for the reason `why`.
-pub(crate) fn refused(why: &str) -> RunOutcome {
+pub fn refused(why: &str) -> RunOutcome {
     RunOutcome {
         verdict: Verdict::Internal(format!("the schedule cannot be run: {why}")),
         digest: 0,

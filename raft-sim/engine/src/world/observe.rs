@@ -8,7 +8,7 @@ mod views;
 
 use std::sync::Arc;
 
-pub(crate) use position::{Place, place};
+pub use position::{Place, place};
 use raft_core::NodeId;
 use raft_json::{Map, Value};
 pub(crate) use views::{differ, first_difference};
@@ -39,17 +39,17 @@ struct OldEpochNodes {
 
 /// The observer of one run, which owns its oracles, digest and trace.
 #[derive(Debug)]
-pub(crate) struct Watch {
+pub struct Watch {
     /// The current simulated time.
-    pub(crate) now: Ns,
+    pub now: Ns,
     /// The number of events so far.
-    pub(crate) events: u64,
+    pub events: u64,
     /// The digest of the run so far.
-    pub(crate) digest: Digest,
-    /// The digest after every [`CHECKPOINT_EVERY`] events.
-    pub(crate) checkpoints: Vec<u64>,
+    pub digest: Digest,
+    /// The digest after every `CHECKPOINT_EVERY` events.
+    pub checkpoints: Vec<u64>,
     /// The invariant checks for all nodes except those that an unsafe recovery has excluded.
-    pub(crate) oracles: Oracles,
+    pub oracles: Oracles,
     /// The nodes that an unsafe recovery has excluded from the cluster, with their own invariant
     /// checks.
     old_epoch: Option<OldEpochNodes>,
@@ -58,10 +58,10 @@ pub(crate) struct Watch {
     in_old_epoch: bool,
     /// The first invariant violation, with the number and time of its event, in the form that the
     /// verdict contains. The run stops as soon as this is set.
-    pub(crate) violation: Option<Violation>,
+    pub violation: Option<Violation>,
     /// The oracle's own report of the first violation, from which `violation` was made. It has the
     /// subject that the trace needs, and remains after the verdict has taken `violation`.
-    pub(crate) broken: Option<Box<Broken>>,
+    pub broken: Option<Box<Broken>>,
     trace: bool,
     notes: Vec<Value>,
     recorder: Option<Box<Recorder>>,
@@ -71,14 +71,14 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    pub(crate) fn new(oracles: Oracles, trace: bool) -> Self {
+    pub fn new(oracles: Oracles, trace: bool) -> Self {
         let place = place();
         place.begin_run();
         Self { place, ..Self::detached(oracles, trace) }
     }
 
     /// Creates an observer whose events are not those of this thread's run.
-    pub(crate) fn detached(oracles: Oracles, trace: bool) -> Self {
+    pub fn detached(oracles: Oracles, trace: bool) -> Self {
         Self {
             place: Arc::default(),
             now: 0,
@@ -98,13 +98,13 @@ impl Watch {
     }
 
     /// Returns whether the run records a trace.
-    pub(crate) const fn tracing(&self) -> bool {
+    pub const fn tracing(&self) -> bool {
         self.trace
     }
 
     /// Starts the next event, with the given digest code and trace name. `node` is 0 if the event
     /// has no node.
-    pub(crate) fn begin(&mut self, code: u64, name: &'static str, node: u64) {
+    pub fn begin(&mut self, code: u64, name: &'static str, node: u64) {
         self.flush();
         self.in_old_epoch = self.is_in_old_epoch(NodeId(node));
         self.place.set(self.events, self.now, node);
@@ -126,7 +126,7 @@ impl Watch {
 
     /// Ends the current event. Client activity before the next event is still attributed to this
     /// one.
-    pub(crate) fn end(&mut self) {
+    pub fn end(&mut self) {
         self.events += 1;
         self.needs_flush = true;
         self.in_old_epoch = false;
@@ -161,7 +161,7 @@ impl Watch {
 
     /// Adds a field to the trace line of the current event. `value` is called only if tracing is
     /// enabled.
-    pub(crate) fn field(&mut self, name: &str, value: impl FnOnce() -> Value) {
+    pub fn field(&mut self, name: &str, value: impl FnOnce() -> Value) {
         if self.trace
             && let Some(line) = &mut self.place.lines().current
         {
@@ -171,7 +171,7 @@ impl Watch {
 
     /// Adds a note on a consequence of the current event to the trace. `text` is called only if
     /// tracing is enabled.
-    pub(crate) fn note(&mut self, text: impl FnOnce() -> String) {
+    pub fn note(&mut self, text: impl FnOnce() -> String) {
         if self.recorder().is_some() {
             self.notes.push(Value::String(text()));
         }
@@ -179,14 +179,14 @@ impl Watch {
 
     /// Returns the recorder of evidence, set to the current time, if the run records a trace.
     #[inline]
-    pub(crate) fn recorder(&mut self) -> Option<&mut Recorder> {
+    pub fn recorder(&mut self) -> Option<&mut Recorder> {
         let recorder = self.recorder.as_deref_mut()?;
         recorder.advance(self.now, self.notes.len());
         Some(recorder)
     }
 
     /// Records the lasting effects of faults, if the run records a trace.
-    pub(crate) fn record_obstacles(&mut self, all: Obstacles) {
+    pub fn record_obstacles(&mut self, all: Obstacles) {
         if let Some(recorder) = &mut self.recorder {
             recorder.obstacles(self.now, all);
         }
@@ -195,7 +195,7 @@ impl Watch {
     /// Removes and returns the lines so far. If a node has `stopped` since the last event, a line
     /// about that follows, which does not count as an event.
     #[cfg(feature = "runtime")]
-    pub(crate) fn take_lines(&mut self, stopped: Option<NodeId>) -> Vec<Line> {
+    pub fn take_lines(&mut self, stopped: Option<NodeId>) -> Vec<Line> {
         self.flush();
         let mut lines = self.place.take_trace();
         let Some(node) = stopped else { return lines };
@@ -214,7 +214,7 @@ impl Watch {
 
     /// Passes `observation` to the invariant checks, and records the first violation. Nodes that an
     /// unsafe recovery has excluded use their own copy of the checks.
-    pub(crate) fn see(&mut self, observation: Observation<'_>) {
+    pub fn see(&mut self, observation: Observation<'_>) {
         if let Some(recorder) = &mut self.recorder {
             recorder.observe(&observation);
         }
@@ -223,13 +223,13 @@ impl Watch {
     }
 
     /// Records a check that a monitor has made for the group of `rule`.
-    pub(crate) fn record(&mut self, rule: Rule, check: Check) {
+    pub fn record(&mut self, rule: Rule, check: Check) {
         let node = check.as_ref().err().and_then(|broken| broken.node);
         self.check(|| node, |oracles| oracles.adopt(rule, check));
     }
 
     /// Records a violation that a monitor has found, unless its rule is disabled.
-    pub(crate) fn report(&mut self, broken: &Broken) {
+    pub fn report(&mut self, broken: &Broken) {
         self.record(broken.rule, Err(Box::new(broken.clone())));
     }
 
@@ -296,7 +296,7 @@ impl Watch {
 
     /// Ends the run, and counts a coverage point if the nodes that an unsafe recovery excluded have
     /// elected a leader of their own.
-    pub(crate) fn close(&mut self) {
+    pub fn close(&mut self) {
         self.place.end_run();
         self.flush();
 
@@ -325,7 +325,7 @@ impl Watch {
     }
 
     /// Removes and returns the trace, which is empty if tracing was disabled.
-    pub(crate) fn take_trace(&mut self) -> Vec<Line> {
+    pub fn take_trace(&mut self) -> Vec<Line> {
         self.recorder = None;
         if !self.trace {
             return Vec::new();

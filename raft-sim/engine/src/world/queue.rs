@@ -13,7 +13,7 @@ use crate::units::Ns;
 /// The class of an event. Among simultaneous events, the lower class runs first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum Class {
+pub enum Class {
     /// The simulator's own events, such as boots, faults and phase deadlines.
     World = 0,
     /// Completions of disk and state machine work.
@@ -65,7 +65,7 @@ const NEAR_MAX: usize = 32;
 
 /// A priority queue of events with bodies of type `T`.
 #[derive(Debug)]
-pub(crate) struct Queue<T> {
+pub struct Queue<T> {
     /// The keys that precede everything in the heap, sorted with the earliest last. This list is
     /// faster because most events are due soon, whereas the heap is full of timeouts.
     near: Vec<Key>,
@@ -78,8 +78,14 @@ pub(crate) struct Queue<T> {
     sequence: u32,
 }
 
+impl<T> Default for Queue<T> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl<T> Queue<T> {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self {
             near: Vec::with_capacity(NEAR_MAX + 1),
             heap: BinaryHeap::with_capacity(1024),
@@ -91,7 +97,7 @@ impl<T> Queue<T> {
     }
 
     /// Schedules `body` at `time`. Only the high 56 bits of `tie` are used.
-    pub(crate) fn push(&mut self, time: Ns, class: Class, tie: u64, body: T) {
+    pub fn push(&mut self, time: Ns, class: Class, tie: u64, body: T) {
         let slot = match self.free.pop() {
             Some(slot) => {
                 self.slab[slot as usize] = Some(body);
@@ -132,7 +138,7 @@ impl<T> Queue<T> {
     }
 
     /// Removes and returns the earliest event and its time.
-    pub(crate) fn pop(&mut self) -> Option<(Ns, T)> {
+    pub fn pop(&mut self) -> Option<(Ns, T)> {
         loop {
             // An earlier key is greater, and any key is greater than `None`.
             let planned_is_next = self.planned.last() > self.near.last().or(self.heap.peek());
@@ -163,7 +169,7 @@ impl<T> Queue<T> {
 
     /// Moves all queued events into the presorted list, without changing their order. Must be
     /// called at most once.
-    pub(crate) fn begin(&mut self) {
+    pub fn begin(&mut self) {
         self.heap.extend(self.near.drain(..));
         self.planned = core::mem::take(&mut self.heap).into_sorted_vec();
     }

@@ -13,19 +13,19 @@ use crate::units::Ns;
 
 /// The record of one run.
 #[derive(Debug, Default)]
-pub(crate) struct Timeline {
+pub struct Timeline {
     /// The period in which messages and entries are counted.
-    pub(crate) window: Range<Ns>,
+    pub window: Range<Ns>,
     /// The time at which the record ends.
-    pub(crate) end: Ns,
+    pub end: Ns,
     /// The periods without a leader, in order.
-    pub(crate) outages: Vec<Outage>,
+    pub outages: Vec<Outage>,
     /// The operations of each client, in order.
-    pub(crate) clients: Vec<Vec<ClientCall>>,
+    pub clients: Vec<Vec<ClientCall>>,
     /// The counters at the start and at the end of the window.
-    pub(crate) counts: (Counts, Counts),
+    pub counts: (Counts, Counts),
     /// Whether a client finished its last operation before the end of the window.
-    pub(crate) has_idle_client: bool,
+    pub has_idle_client: bool,
     /// The index of the current leader.
     leader: Option<usize>,
     /// The latest term in which each node has campaigned.
@@ -35,39 +35,39 @@ pub(crate) struct Timeline {
 
 /// A period without a leader.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Outage {
-    pub(crate) start: Ns,
+pub struct Outage {
+    pub start: Ns,
     /// The end, unless the period outlasted the record.
-    pub(crate) end: Option<Ns>,
+    pub end: Option<Ns>,
     /// Whether the period began because the leader's process stopped.
-    pub(crate) follows_crash: bool,
+    pub follows_crash: bool,
 }
 
 /// One operation of a client, including its retries.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ClientCall {
-    pub(crate) is_read: bool,
-    pub(crate) start: Ns,
+pub struct ClientCall {
+    pub is_read: bool,
+    pub start: Ns,
     /// The time at which the client got the result or gave up, unless it was still waiting.
-    pub(crate) end: Option<Ns>,
+    pub end: Option<Ns>,
     /// Whether the client got the result.
-    pub(crate) has_result: bool,
+    pub has_result: bool,
 }
 
 /// The counters since the start of the run.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Counts {
-    pub(crate) messages: u64,
+pub struct Counts {
+    pub messages: u64,
     /// The highest commit index.
-    pub(crate) entries: u64,
+    pub entries: u64,
     /// The elections that nodes have started, without rounds of Pre-Vote.
-    pub(crate) elections: u64,
+    pub elections: u64,
     /// The elections that nodes have won.
-    pub(crate) leaders: u64,
+    pub leaders: u64,
 }
 
 impl Timeline {
-    pub(crate) fn new(window: Range<Ns>) -> Self {
+    pub fn new(window: Range<Ns>) -> Self {
         let first = Outage { start: 0, end: None, follows_crash: false };
         Self { window, outages: vec![first], ..Self::default() }
     }

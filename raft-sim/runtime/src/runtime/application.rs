@@ -14,7 +14,8 @@ pub(crate) type AnswerOf<A> = <<A as Application>::Machine as Machine>::Answer;
 ///
 /// A `word` is a random number that depends only on the run key and on the client and number of the
 /// operation, so that shrinking a schedule does not change the remaining requests.
-pub(crate) trait Application: Sized + 'static {
+#[doc(hidden)]
+pub trait Application: Sized + 'static {
     type Machine: Format + Replicated + Send;
     /// The code that the nodes in `plan.versions.old` run until they are upgraded.
     type OldMachine: Format<

@@ -8,7 +8,7 @@
 //! | `probe`, `ledger` | the end-to-end oracles |
 //! | `stored` | a simulated state machine on disk |
 //! | `world` | the execution of a schedule |
-//! | `cluster`, `simulation` | `Cluster` and `Simulation`, which test a user's state machine |
+//! | `cluster` | `Cluster`, which tests a user's state machine step by step |
 
 mod application;
 pub(crate) mod cluster;
@@ -16,12 +16,12 @@ pub(crate) mod fs;
 mod ledger;
 mod probe;
 mod sample;
-pub(crate) mod simulation;
 mod stored;
 pub(crate) mod stream;
 mod world;
 
-pub(crate) use self::{application::Application, world::run};
+#[doc(hidden)]
+pub use self::{application::Application, world::run};
 use crate::system::System;
 
 /// Returns the system `runtime`, whose servers replicate lists of numbers and locks.

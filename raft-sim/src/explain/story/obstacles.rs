@@ -106,7 +106,7 @@ impl Conditions {
 
 /// Returns the fault that `line` injects.
 pub(super) fn fault_in(line: &Line) -> Option<Fault> {
-    Fault::deserialize(line.rest.get("fault")?).ok()
+    Fault::of_value(line.rest.get("fault")?)
 }
 
 /// Returns the obstacles that `fault` names, other than crashes, with their planned durations.

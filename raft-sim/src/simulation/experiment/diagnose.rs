@@ -1,7 +1,7 @@
 //! Runs the experiments on a log, to find out whether and why a state machine is faulty.
 
 use super::{Experiment, Finding, Symptom, pause, scripts};
-use crate::runtime::simulation::{
+use crate::simulation::{
     difference::{self, Part},
     failure::Checked,
     instance::{Snapshot, Versions},
@@ -18,11 +18,7 @@ const RESTORES: usize = 40;
 impl Versions {
     /// Returns whether any experiment fails at its first attempt. Only a thorough check includes
     /// [`Experiment::Later`], which takes a second.
-    pub(in crate::runtime::simulation) fn is_suspect(
-        &self,
-        log: &Script,
-        is_thorough: bool,
-    ) -> bool {
+    pub(in crate::simulation) fn is_suspect(&self, log: &Script, is_thorough: bool) -> bool {
         use Experiment::{Alone, Crashed, Imported, Later, Repeated, Restored, Upgraded};
 
         let mut experiments = vec![Alone, Repeated, Crashed, Restored, Imported, Upgraded];
@@ -38,7 +34,7 @@ impl Versions {
     }
 
     /// Returns the first experiment that fails twice, which rules out the chance tick of a clock.
-    pub(in crate::runtime::simulation) fn diagnose(&self, log: &Script) -> Option<Finding> {
+    pub(in crate::simulation) fn diagnose(&self, log: &Script) -> Option<Finding> {
         use Experiment::{Alone, Crashed, Imported, Later, Repeated, Restored, Upgraded};
 
         let confirmed = |experiment| {

@@ -1,7 +1,7 @@
 //! Turns a log into the scripts of an experiment, by inserting the steps that only B takes.
 
 use super::Experiment;
-use crate::runtime::simulation::{
+use crate::simulation::{
     instance::{Code, Versions},
     script::{
         DiskStep::{self, Commit, Crash, Export, Import, InterruptedImport},

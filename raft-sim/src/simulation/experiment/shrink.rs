@@ -1,7 +1,7 @@
 //! Shrinks the script of a failed experiment.
 
 use super::{Experiment, Finding, diagnose::REPETITIONS};
-use crate::runtime::simulation::{
+use crate::simulation::{
     input::{Generator, Generators},
     instance::Versions,
     script::Script,
@@ -13,7 +13,7 @@ const TICKS_PER_ATTEMPT: u64 = 1_000;
 
 impl Versions {
     /// Removes steps and queries, and simplifies the rest, as long as the experiment still fails.
-    pub(in crate::runtime::simulation) fn shrink(
+    pub(in crate::simulation) fn shrink(
         &self,
         finding: Finding,
         generators: Generators<'_>,

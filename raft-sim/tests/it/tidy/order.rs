@@ -6,8 +6,11 @@ use super::tree::Tree;
 /// import each other.
 type Order = &'static [&'static [&'static str]];
 
-const PACKAGES: [(&str, Order); 2] =
-    [("raft-sim/src/", SIMULATOR), ("raft-core/runtime/src/", RUNTIME)];
+const PACKAGES: [(&str, Order); 3] = [
+    ("raft-sim/engine/src/", ENGINE),
+    ("raft-sim/src/", FRONT_DOOR),
+    ("raft-core/runtime/src/", RUNTIME),
+];
 
 const RUNTIME: Order = &[
     &["boundary", "replicated", "util"],
@@ -24,7 +27,7 @@ const RUNTIME: Order = &[
     &["lib"],
 ];
 
-const SIMULATOR: Order = &[
+const ENGINE: Order = &[
     &["collections", "digest", "escape", "exit", "subject", "units"],
     &["error"],
     &["files", "random"],
@@ -39,25 +42,28 @@ const SIMULATOR: Order = &[
     &["world"],
     &["system", "tape"],
     &["naive"],
-    &["pipe", "script", "trace"],
-    &["replay", "story"],
-    &["runtime"],
+    &["guard", "pipe", "script", "trace"],
+    &["recording", "replay"],
     &["adapter", "systems"],
+    &["lib"],
+];
+
+const FRONT_DOOR: Order = &[
+    &["explain", "systems"],
+    &["story"],
     &["fuzz"],
     &["report"],
-    &["check", "explore", "export", "measure", "recording"],
-    &["cli", "cluster", "simulation"],
+    &["check", "export", "measure"],
+    &["cli", "simulation"],
     &["lib", "main"],
 ];
 
 /// The modules of the simulator that share a directory by subject, but have a layer of their own.
-const NESTED: [&str; 9] = [
+const NESTED: [&str; 7] = [
     "adapter/host/",
     "adapter/pipe/",
     "adapter/process/",
     "explain/story/",
-    "runtime/cluster/",
-    "runtime/simulation/",
     "systems/layer/",
     "systems/naive/",
     "world/fault/",
@@ -194,17 +200,30 @@ fn only_an_inline_module_of_tests_ends_the_imports() {
 fn an_import_of_a_higher_layer_is_reported() {
     let problems_in = |path: &str, text: &str| check(&Tree::of(&[(path, text)])).len();
     assert_eq!(
-        problems_in("raft-sim/src/world/a.rs", "use crate::{\n fault::A,\n oracle::{B, C}\n};"),
+        problems_in(
+            "raft-sim/engine/src/world/a.rs",
+            "use crate::{\n fault::A,\n oracle::{B, C}\n};"
+        ),
         0
     );
     assert_eq!(
-        problems_in("raft-sim/src/world/a.rs", "use crate::{fault::A, fuzz::{B, C}, cli};"),
+        problems_in(
+            "raft-sim/engine/src/world/a.rs",
+            "use crate::{fault::A, trace::{B, C}, replay};"
+        ),
         2
     );
-    assert_eq!(problems_in("raft-sim/src/world/fault/mod.rs", "fn f() { crate::world::run() }"), 1);
     assert_eq!(
-        problems_in("raft-sim/src/world/fault/mod.rs", "// crate::world\npub use crate::world;"),
+        problems_in("raft-sim/engine/src/world/fault/mod.rs", "fn f() { crate::world::run() }"),
+        1
+    );
+    assert_eq!(
+        problems_in(
+            "raft-sim/engine/src/world/fault/mod.rs",
+            "// crate::world\npub use crate::world;"
+        ),
         0
     );
+    assert_eq!(problems_in("raft-sim/src/fuzz/a.rs", "use crate::{cli, story, world};"), 1);
     assert_eq!(problems_in("raft-sim/src/new.rs", ""), 1);
 }

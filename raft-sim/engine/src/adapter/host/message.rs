@@ -27,7 +27,8 @@ pub struct Message {
     pub label: MessageLabel,
     body: Rc<dyn Body>,
     /// The read confirmation round that the host attaches to the message.
-    pub(super) round: u64,
+    #[doc(hidden)]
+    pub round: u64,
 }
 
 impl Message {

@@ -60,7 +60,8 @@ impl ChildState {
 }
 
 /// Kills all child processes. Called before this process exits.
-pub(crate) fn end_all() {
+#[doc(hidden)]
+pub fn end_all() {
     for state in lock(&ALIVE).iter() {
         state.kill();
     }

@@ -15,7 +15,8 @@ use std::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use raft_json::{Value, json};
 
-pub(crate) use self::child::end_all;
+#[doc(hidden)]
+pub use self::child::end_all;
 use self::{
     child::ChildProcess,
     parse::{Fields, Greeting, Parsed, list, object},

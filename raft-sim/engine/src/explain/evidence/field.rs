@@ -8,7 +8,7 @@ use raft_core::Stall;
 
 /// A part of a node's state. A number identifies the peer that a leader tracks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Field {
+pub enum Field {
     Voters,
     OutgoingVoters,
     Learners,
@@ -71,11 +71,11 @@ impl fmt::Display for Field {
 }
 
 /// The part of a [`Field::Replication`] that says that the peer has responded from another disk.
-pub(crate) const NEW_DISK_MARK: &str = ", marked as having a new disk";
+pub const NEW_DISK_MARK: &str = ", marked as having a new disk";
 
 /// The meaning of the value of a [`Field`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Meaning {
+pub enum Meaning {
     /// The value that a trace leaves out, such as the length of an empty queue.
     Usual,
     Number(u64),
@@ -95,7 +95,7 @@ pub(crate) enum Meaning {
 }
 
 impl Meaning {
-    pub(crate) fn parse(text: &str) -> Self {
+    pub fn parse(text: &str) -> Self {
         if let Ok(number) = text.parse() {
             return Self::Number(number);
         }
@@ -114,7 +114,7 @@ impl Meaning {
         }
     }
 
-    pub(crate) const fn number(self) -> Option<u64> {
+    pub const fn number(self) -> Option<u64> {
         match self {
             Self::Number(number) => Some(number),
             _ => None,
@@ -124,13 +124,13 @@ impl Meaning {
 
 /// The value of a [`Field`], as text for sentences and as a meaning for decisions.
 #[derive(Debug)]
-pub(crate) struct FieldValue {
-    pub(crate) text: String,
-    pub(crate) meaning: Meaning,
+pub struct FieldValue {
+    pub text: String,
+    pub meaning: Meaning,
 }
 
 impl FieldValue {
-    pub(crate) fn parse(text: String) -> Self {
+    pub fn parse(text: String) -> Self {
         let meaning = Meaning::parse(&text);
         Self { text, meaning }
     }

@@ -34,7 +34,7 @@ const OMITTED: &[&str] = &[
 ];
 
 /// Returns the fields of `node`, by paths such as `peers[n2].progress.next`.
-pub(crate) fn of(node: &Node) -> Option<Evidence> {
+pub fn of(node: &Node) -> Option<Evidence> {
     let printed = format!("{node:?}");
     let tree = Tree::parse(&printed)?;
     let now = tree.field("now")?.words().parse().ok()?;

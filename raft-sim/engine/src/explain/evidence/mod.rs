@@ -17,14 +17,14 @@
 //! | `plain` | turns `Debug` output into words |
 
 mod field;
-pub(crate) mod internals;
+pub mod internals;
 pub(crate) mod messages;
 mod obstacle;
-pub(crate) mod plain;
+pub mod plain;
 #[cfg(any(feature = "layer", feature = "runtime"))]
 mod records;
-pub(crate) mod status;
-pub(crate) mod steps;
+pub mod status;
+pub mod steps;
 
 use core::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -32,27 +32,27 @@ use std::collections::BTreeMap;
 use raft_json::{Map, Value};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::{
+pub use self::{
     field::{Field, FieldValue, Meaning, NEW_DISK_MARK},
     obstacle::{Obstacle, Obstacles},
 };
-pub(crate) use crate::subject::Topic;
+pub use crate::subject::Topic;
 use crate::{
     process::EntryId, schedule::Operation, subject::Subject, units::Ns, workload::kv::Call,
 };
 
 /// The field of a trace line that holds its evidence: a string with one JSON object per line. A
 /// tree of JSON values would make traced runs several times slower and larger.
-pub(crate) const FIELD: &str = "evidence";
+pub const FIELD: &str = "evidence";
 
 /// The terms of consecutive log entries, as pairs of a term and a number of entries.
-pub(crate) type Terms = Vec<(u64, u64)>;
+pub type Terms = Vec<(u64, u64)>;
 
 /// One fact about an event. `n` is the node that the fact concerns, which need not be the node of
 /// the event, because an operator or a fault can act on any node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Evidence {
+pub enum Evidence {
     /// The following facts, and the notes of the line after the first `notes`, happened at `t`,
     /// which is later than the event.
     Time { t: Ns, notes: usize },
@@ -119,7 +119,7 @@ pub(crate) enum Evidence {
 /// The last entry from before the start of a group, such as the end of a restored backup. The
 /// oracles and the `view` of a line give all entries up to this one a placeholder term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Inherited {
+pub struct Inherited {
     pub(crate) index: u64,
     /// The real term of the entry, or 0 if it is unknown.
     pub(crate) term: u64,
@@ -127,7 +127,7 @@ pub(crate) struct Inherited {
 
 impl Inherited {
     /// Returns the real term of the entry at `index`, or 0 if it is unknown.
-    pub(crate) fn real_term(self, index: u64, reported: u64) -> u64 {
+    pub fn real_term(self, index: u64, reported: u64) -> u64 {
         match index.cmp(&self.index) {
             Ordering::Less => 0,
             Ordering::Equal => self.term,
@@ -145,90 +145,95 @@ impl Inherited {
 
 /// A goal that a stalled run has not reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Overdue {
+pub struct Overdue {
     /// The named group that is stuck, or `None` for the main group.
-    pub(crate) group: Option<String>,
-    pub(crate) node: Option<u64>,
+    pub group: Option<String>,
+    pub node: Option<u64>,
     /// A sentence for each goal, one per line. It is empty if the steps of the nodes reveal the goal.
-    pub(crate) text: String,
+    pub text: String,
     /// Whether the goal is to close a connection that has long been dead.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
-    pub(crate) keeps_dead_connection: bool,
+    pub keeps_dead_connection: bool,
 }
 
 #[cfg(feature = "runtime")]
 impl Overdue {
     /// Returns the goal that node `n` takes `step`, which is a phrase such as "become a voter".
-    pub(crate) fn of(n: u64, step: &str) -> Self {
+    pub fn of(n: u64, step: &str) -> Self {
         Self { node: Some(n), text: format!("n{n} had to {step}"), ..Self::default() }
     }
 }
 
 /// The declared deviations of a system that matter for checking its steps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Deviations {
+pub struct Deviations {
     /// A follower may record the leader of its term as its vote.
-    pub(crate) votes_for_leader: bool,
+    pub votes_for_leader: bool,
     /// A candidate may request votes before its own vote is durable.
-    pub(crate) early_requests: bool,
+    pub early_requests: bool,
     /// A candidate may still request votes when the election is over.
-    pub(crate) late_requests: bool,
+    pub late_requests: bool,
     /// A leader may continue its term after a restart.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
-    pub(crate) resumes_term: bool,
+    pub resumes_term: bool,
     /// A stored vote only names the candidate to which the term belongs.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
-    pub(crate) ballots: bool,
+    pub ballots: bool,
     /// A follower whose log conflicts with a committed entry may drop earlier entries too.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
-    pub(crate) drops_conflicting_log: bool,
+    pub drops_conflicting_log: bool,
     /// One step may finish the work of a term and begin the next term.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
-    pub(crate) merges_terms: bool,
+    pub merges_terms: bool,
 }
 
 /// The contents of a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Message {
+pub struct Message {
     /// The kind, as in the field `kind` of a trace line.
-    pub(crate) kind: String,
-    pub(crate) term: u64,
+    pub kind: String,
+    pub term: u64,
     /// A noun phrase that describes the message.
-    pub(crate) text: String,
+    pub text: String,
     /// The number that identifies the message in the run, if the network numbers its messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) id: Option<u64>,
+    pub id: Option<u64>,
     /// The first and last index of the entries that the message carries. For an acknowledgement,
     /// both are the match index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) entries: Option<(u64, u64)>,
+    pub entries: Option<(u64, u64)>,
     /// The term and index at which the log of a candidate ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) log_end: Option<(u64, u64)>,
+    pub log_end: Option<(u64, u64)>,
     /// Whether a response grants the vote or accepts the entries, if that is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) accepts: Option<bool>,
+    pub accepts: Option<bool>,
     /// The number of the leader's round of heartbeats that an append carries or a response echoes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) round: Option<u64>,
+    pub round: Option<u64>,
 }
 
 /// Returns the evidence in the fields of a trace line. Kinds that this version does not know are
 /// skipped.
-pub(crate) fn of(fields: &Map<String, Value>) -> impl Iterator<Item = Evidence> {
+pub fn of(fields: &Map<String, Value>) -> impl Iterator<Item = Evidence> {
     let all = fields.get(FIELD).and_then(Value::as_str).unwrap_or_default();
-    all.lines().filter_map(|fact| raft_json::from_str(fact).ok())
+    all.lines().filter_map(parse)
 }
 
 /// Returns the evidence whose variant has the name `kind` in a trace, without parsing the rest.
-pub(crate) fn of_kind(fields: &Map<String, Value>, kind: &str) -> impl Iterator<Item = Evidence> {
+pub fn of_kind(fields: &Map<String, Value>, kind: &str) -> impl Iterator<Item = Evidence> {
     let all = fields.get(FIELD).and_then(Value::as_str).unwrap_or_default();
     let wanted = all.lines().filter(move |fact| fact.split('"').nth(1) == Some(kind));
-    wanted.filter_map(|fact| raft_json::from_str(fact).ok())
+    wanted.filter_map(parse)
+}
+
+/// Parses one fact. As a closure, this parser would be compiled in the caller's package.
+fn parse(fact: &str) -> Option<Evidence> {
+    raft_json::from_str(fact).ok()
 }
 
 /// Adds `fact` to the evidence in the fields of a trace line.
-pub(crate) fn append(fields: &mut Map<String, Value>, fact: &Evidence) {
+pub fn append(fields: &mut Map<String, Value>, fact: &Evidence) {
     let Ok(fact) = raft_json::to_string(fact) else { return };
     let all = match fields.get(FIELD).and_then(Value::as_str) {
         Some(earlier) => format!("{earlier}\n{fact}"),

@@ -7,7 +7,7 @@ use crate::units::Ns;
 /// A condition that keeps a node or a link from working.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Obstacle {
+pub enum Obstacle {
     Down(u64),
     Paused(u64),
     DiskHangs(u64),
@@ -19,11 +19,11 @@ pub(crate) enum Obstacle {
 }
 
 /// Obstacles, each with the time at which it ends unless a later fact ends it earlier.
-pub(crate) type Obstacles = Vec<(Obstacle, Ns)>;
+pub type Obstacles = Vec<(Obstacle, Ns)>;
 
 impl Obstacle {
     /// Returns the affected node, or both ends of the affected link.
-    pub(crate) fn nodes(self) -> Vec<u64> {
+    pub fn nodes(self) -> Vec<u64> {
         match self {
             Self::Down(n) | Self::Paused(n) | Self::DiskHangs(n) | Self::MachineHangs(n) => vec![n],
             Self::Cut(from, to) | Self::Clogged(from, to) => vec![from, to],

@@ -33,12 +33,12 @@ pub(super) struct Tree<'a> {
 }
 
 /// Describes `value` in words, for example `add voter (node n3, witness no)`.
-pub(crate) fn words(value: &impl Debug) -> String {
+pub fn words(value: &impl Debug) -> String {
     text(&format!("{value:?}"))
 }
 
 /// Replaces each piece of `Debug` output in `mixed` with words, and keeps the rest.
-pub(crate) fn text(mixed: &str) -> String {
+pub fn text(mixed: &str) -> String {
     let mut shown = String::new();
     let mut rest = mixed;
     while let Some(at) = rest.find(|c: char| c.is_ascii_uppercase()) {
@@ -62,7 +62,7 @@ pub(crate) fn text(mixed: &str) -> String {
 
 /// Replaces each JSON object in `mixed` with words, and keeps the rest. The system `runtime` prints
 /// the commands of a state machine as JSON.
-pub(crate) fn json(mixed: &str) -> String {
+pub fn json(mixed: &str) -> String {
     let mut shown = String::new();
     let mut rest = mixed;
     while let Some(at) = rest.find("{\"") {
@@ -119,7 +119,7 @@ pub(crate) fn differences(left: &str, right: &str) -> Vec<Difference> {
 }
 
 /// Converts camel case to lowercase words, for example `PowerLoss` to `power loss`.
-pub(crate) fn split_camel_case(name: &str) -> String {
+pub fn split_camel_case(name: &str) -> String {
     let mut text = String::new();
     for c in name.chars() {
         if c.is_ascii_uppercase() && text.ends_with(|before: char| before.is_ascii_lowercase()) {

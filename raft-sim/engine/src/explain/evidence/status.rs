@@ -15,9 +15,9 @@ use crate::{process::NodeView, units::time};
 pub(crate) struct Fields(pub(crate) BTreeMap<String, String>);
 
 /// The start of the name of each part of the hard state that a node has asked its disk to store.
-pub(crate) const STORED: &str = "stored ";
+pub const STORED: &str = "stored ";
 /// The start of the name of each option.
-pub(crate) const OPTION: &str = "option ";
+pub const OPTION: &str = "option ";
 
 impl Fields {
     fn put(&mut self, name: impl ToString, value: impl ToString) {
@@ -39,7 +39,7 @@ impl Fields {
 }
 
 /// Returns the topic of the part of the state called `name`.
-pub(crate) fn topic(name: &str) -> Topic {
+pub fn topic(name: &str) -> Topic {
     const WORDS: &[(Topic, &[&str])] = &[
         (Topic::Snapshot, &["snapshot", "log base", "retained"]),
         (Topic::Transfer, &["transfer"]),

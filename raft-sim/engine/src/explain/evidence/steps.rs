@@ -18,11 +18,11 @@ use crate::{
 };
 
 /// The start of the output by which a node rejects the input before it.
-pub(crate) const REJECTS: &str = "rejects it";
+pub const REJECTS: &str = "rejects it";
 /// The start of the output by which a node lets a read proceed.
-pub(crate) const RELEASES_READ: &str = "releases a read";
+pub const RELEASES_READ: &str = "releases a read";
 /// The words in the output by which a node has its state machine install a snapshot.
-pub(crate) const TO_INSTALL: &str = "to install";
+pub const TO_INSTALL: &str = "to install";
 
 /// The topic of an input or output, and a predicate that describes it.
 type Described = (Topic, String);
@@ -178,7 +178,7 @@ pub(crate) fn of_output(n: u64, output: &Output) -> Option<Evidence> {
 
 /// Returns whether `text`, as written below, describes a finished snapshot, a compaction or a
 /// successful request.
-pub(crate) fn is_housekeeping(text: &str) -> bool {
+pub fn is_housekeeping(text: &str) -> bool {
     ["has taken the snapshot", "compacts its log", "request as done"]
         .iter()
         .any(|phrase| text.contains(phrase))

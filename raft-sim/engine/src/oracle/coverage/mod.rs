@@ -11,7 +11,8 @@ mod runtime;
 mod tally;
 mod watch;
 
-pub(crate) use purpose::Purpose;
+#[doc(hidden)]
+pub use purpose::Purpose;
 pub use reach::Asks;
 pub use tally::{GATE_RUNS, Gap, Tally};
 pub(super) use watch::Coverage;
@@ -408,7 +409,8 @@ points! {
 }
 
 /// The number of coverage points.
-pub(crate) const POINTS: usize = Point::ALL.len();
+#[doc(hidden)]
+pub const POINTS: usize = Point::ALL.len();
 
 #[cfg(test)]
 mod tests {

@@ -4,7 +4,8 @@ use super::Point;
 
 /// A reason why a point is counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
+#[doc(hidden)]
+pub enum Purpose {
     /// A fuzz campaign should reach the point.
     Coverage,
     /// The simulated operator has helped the cluster.
@@ -14,7 +15,8 @@ pub(crate) enum Purpose {
 }
 
 impl Point {
-    pub(crate) fn has_purpose(self, purpose: Purpose) -> bool {
+    #[doc(hidden)]
+    pub fn has_purpose(self, purpose: Purpose) -> bool {
         self.purposes().contains(&purpose)
     }
 

@@ -4,7 +4,8 @@ use super::Point;
 use crate::schedule::plan::AxisId;
 
 impl Point {
-    pub(crate) const fn is_of_runtime(self) -> bool {
+    #[doc(hidden)]
+    pub const fn is_of_runtime(self) -> bool {
         self as usize >= Self::DamageAtStart as usize
     }
 

@@ -11,7 +11,8 @@ use raft_core::{LogIndex, NodeId};
 use crate::oracle::{About, Check, Details, Op, Rule, broken, ops::Ops};
 
 /// The words by which a message says that an acknowledged write has taken effect nowhere.
-pub(crate) const NEVER_APPLIED: &str = "no node has applied it";
+#[doc(hidden)]
+pub const NEVER_APPLIED: &str = "no node has applied it";
 
 /// The `nothing-lost` oracle.
 #[derive(Clone, Debug, Default)]

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The capacity level of a store that accepts all writes.
-pub(crate) const ROOMY: u8 = 2;
+pub const ROOMY: u8 = 2;
 
 /// Samples how often stores are full and for how long. `election_ns` is the election timeout.
 pub(super) fn sample_pressure(random: &mut Stream, election_ns: Ns) -> PressurePlan {

@@ -23,7 +23,8 @@
 
 mod admission;
 mod biases;
-pub(crate) mod driver;
+#[doc(hidden)]
+pub mod driver;
 mod episodes;
 mod focus;
 mod harsh;
@@ -32,7 +33,8 @@ mod operate;
 mod ops;
 mod partition;
 mod profile;
-pub(crate) mod quiet;
+#[doc(hidden)]
+pub mod quiet;
 mod runtime;
 pub mod swarm;
 pub(crate) mod theme;

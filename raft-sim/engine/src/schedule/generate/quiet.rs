@@ -16,14 +16,14 @@ use crate::{
 const US: Ns = 1_000;
 const MS: Ns = 1_000_000;
 /// The default minimum election timeout.
-pub(crate) const ELECTION_NS: Ns = 150 * MS;
+pub const ELECTION_NS: Ns = 150 * MS;
 /// The default duration of a run before it is healed.
 pub(crate) const DURATION_NS: Ns = 10_000 * MS;
 /// The largest number of operations that is chosen by default, which bounds memory.
 const LASTING_OPS_MAX: u64 = 200_000;
 
 /// Returns the plan without any faults, for the minimum election timeout `election_ns`.
-pub(crate) fn plan(election_ns: Ns) -> Plan {
+pub fn plan(election_ns: Ns) -> Plan {
     Plan {
         profile: "quiet".to_owned(),
         voters: 3,
@@ -82,7 +82,7 @@ pub(crate) fn plan(election_ns: Ns) -> Plan {
 
 /// Returns a number of operations that keeps the clients of `plan` busy until it heals, with a margin
 /// for short pauses, but at most `LASTING_OPS_MAX`.
-pub(crate) fn lasting_ops(plan: &Plan) -> u32 {
+pub fn lasting_ops(plan: &Plan) -> u32 {
     let round_trip = plan.net.delay_min_ns.saturating_mul(2);
     let each = plan.work.think_mean_ns.saturating_add(round_trip).max(100 * US);
     let per_client = (plan.chaos_ns / each).saturating_mul(5) / 4 + 40;
@@ -91,7 +91,7 @@ pub(crate) fn lasting_ops(plan: &Plan) -> u32 {
 
 /// Generates the operations of `plan`. Reads use the lease if the plan enables leases, and are
 /// linearizable otherwise.
-pub(crate) fn workload(plan: &Plan, seed: u64) -> Vec<ClientOp> {
+pub fn workload(plan: &Plan, seed: u64) -> Vec<ClientOp> {
     let mut ops = ops::sample_ops(plan, &mut Stream::new(seed, Purpose::WORKLOAD));
     for op in ops.iter_mut().filter(|op| plan.knobs.lease && op.call.is_read()) {
         op.how.level = Level::Lease;

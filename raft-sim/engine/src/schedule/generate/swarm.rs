@@ -186,7 +186,8 @@ fn drop_incompatible_axes(axes: &mut Vec<AxisId>, is_harsh: bool) {
 }
 
 /// Returns whether the servers host named groups in a plan with this `profile` and `stratum`.
-pub(crate) fn has_named_groups(profile: ProfileId, stratum: &str) -> bool {
+#[doc(hidden)]
+pub fn has_named_groups(profile: ProfileId, stratum: &str) -> bool {
     matches!(profile, ProfileId::Groups | ProfileId::GroupsCorruption)
         || Theme::of(stratum) == Some(Theme::Groups)
 }
@@ -496,7 +497,7 @@ mod tests {
     #[test]
     fn golden_plan() {
         let plan = plan("default", 0x00c0_ffee).unwrap();
-        expect_test::expect_file!["../../../testdata/plans/rs1-default-00c0ffee.json"]
+        expect_test::expect_file!["../../../../testdata/plans/rs1-default-00c0ffee.json"]
             .assert_eq(&(raft_json::to_string_pretty(&plan).unwrap() + "\n"));
     }
 }

@@ -13,7 +13,8 @@ use crate::{
 
 /// The part of the system on which a run concentrates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Theme {
+#[doc(hidden)]
+pub enum Theme {
     /// Leaders are deposed as soon as they have written something, and old messages return.
     Elections,
     /// Clients mostly read, while leaders are paused, partitioned and replaced.
@@ -81,7 +82,7 @@ impl Theme {
         }
     }
 
-    pub(crate) fn of(stratum: &str) -> Option<Self> {
+    pub fn of(stratum: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|theme| theme.name() == stratum)
     }
 

@@ -71,7 +71,7 @@ fn every_oracle_has_a_bug() {
 /// Returns whether a patch in the bug zoo triggers `oracle`, either directly or once the first
 /// oracle is disabled. The zoo covers oracles that check more than the naive Raft guarantees.
 fn in_the_zoo(oracle: Rule) -> bool {
-    let zoo = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/zoo")).unwrap();
+    let zoo = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../zoo")).unwrap();
     let lines = [format!("oracle = \"{oracle}\""), format!("# without it: {oracle}")];
     let files = zoo.map(|entry| entry.unwrap().path()).filter(|path| path.is_file());
     let mut patches = files.map(|path| std::fs::read_to_string(path).unwrap());

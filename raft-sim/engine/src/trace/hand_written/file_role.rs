@@ -17,7 +17,7 @@ const FIELDS: &str =
 
 /// The role of a file in a directory of schedules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FileRole {
+pub enum FileRole {
     Schedule,
     /// The file is skipped, but the user may have meant it as a schedule.
     Doubtful,
@@ -26,7 +26,7 @@ pub(crate) enum FileRole {
 
 impl FileRole {
     /// Classifies `path` by its name and its content, so that a misspelt name skips no test.
-    pub(crate) fn of(path: &Path) -> Self {
+    pub fn of(path: &Path) -> Self {
         let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
         // Editors and macOS keep metadata in hidden files with the same suffix.
         if name.starts_with('.') {

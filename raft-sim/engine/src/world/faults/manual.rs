@@ -210,7 +210,7 @@ fn uses_leases(schedule: &Schedule) -> bool {
 
 /// Returns whether `fault` may switch leases on. Such a fault changes a run with explicit steps from
 /// its start, because a step then cannot advance a clock.
-pub(crate) fn enables_leases(fault: &Fault) -> bool {
+pub fn enables_leases(fault: &Fault) -> bool {
     let (Fault::Operate { what, .. } | Fault::Upkeep { what, .. }) = fault else { return false };
     matches!(
         what.unconditional(),

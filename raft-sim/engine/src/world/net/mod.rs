@@ -5,7 +5,7 @@
 //! directed links, which are consulted when a message is sent and when it arrives.
 
 pub(crate) mod link;
-pub(crate) mod partition;
+pub mod partition;
 pub(crate) mod wide;
 
 use link::Links;

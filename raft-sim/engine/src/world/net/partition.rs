@@ -37,7 +37,7 @@ impl Cuts {
 }
 
 /// Returns all links to and from `node` in a network of `nodes` nodes.
-pub(crate) fn all_links_of(node: usize, nodes: usize) -> Vec<(u8, u8)> {
+pub fn all_links_of(node: usize, nodes: usize) -> Vec<(u8, u8)> {
     (0..nodes)
         .filter(|other| *other != node)
         .flat_map(|other| [(node as u8, other as u8), (other as u8, node as u8)])

@@ -9,7 +9,7 @@ use crate::{outcome::Line, units::Ns};
 /// The current position of a run, shared so that a panic can be attributed to an event and another
 /// thread can detect a hang.
 #[derive(Debug, Default)]
-pub(crate) struct Place {
+pub struct Place {
     event: AtomicU64,
     now: AtomicU64,
     node: AtomicU64,
@@ -57,7 +57,7 @@ impl Place {
 
     /// Returns the current event number, simulated time and node id, or `None` if no run is
     /// handling events.
-    pub(crate) fn busy(&self) -> Option<(u64, Ns, u64)> {
+    pub fn busy(&self) -> Option<(u64, Ns, u64)> {
         self.is_running.load(Ordering::Relaxed).then(|| self.get())
     }
 
@@ -81,6 +81,6 @@ thread_local! {
 }
 
 /// Returns a shared handle to the position of the current and later runs on this thread.
-pub(crate) fn place() -> Arc<Place> {
+pub fn place() -> Arc<Place> {
     PLACE.with(Arc::clone)
 }

@@ -39,13 +39,13 @@ use crate::{
 };
 
 /// The name of the trace event that marks the start of a command.
-pub(crate) const EVENT: &str = "script";
+pub const EVENT: &str = "script";
 /// The number that represents that event in run digests.
 const EVENT_CODE: u64 = 64;
 /// An odd number that spreads a small seed over all bits.
 const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
 /// The step of the event that marks the end of a script, if the run continues.
-pub(crate) const END: &str = "end";
+pub const END: &str = "end";
 
 /// The state of a run's script that outlasts the player.
 #[derive(Debug, Default)]

@@ -174,7 +174,8 @@ struct World<'a, A: Application> {
 }
 
 /// Runs `schedule` on a cluster that replicates `application`.
-pub(crate) fn run<A: Application>(
+#[doc(hidden)]
+pub fn run<A: Application>(
     application: &A,
     schedule: &Schedule,
     options: &RunOptions,

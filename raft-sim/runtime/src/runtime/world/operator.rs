@@ -15,11 +15,11 @@ use super::{
     tasks::Duty,
 };
 use crate::{
+    explain::words,
     oracle::{Phase, servers},
     process::core::operate::operation_of,
     runtime::{Application, fs::Disk, ledger::Purpose},
     schedule::{Operation, strike::Oddity},
-    story::words,
     tape::Reporter,
     units::Ns,
 };

@@ -1,6 +1,7 @@
 //! Whole runs of the system `runtime`.
 
 use raft_core::Term;
+use raft_sim_engine::trace::note;
 
 use super::World;
 use crate::{
@@ -8,7 +9,6 @@ use crate::{
     outcome::{RunOptions, Verdict},
     runtime::{sample::Sample, system},
     schedule::{Schedule, swarm},
-    story::cluster::notes,
 };
 
 #[test]
@@ -30,7 +30,8 @@ fn a_stranded_server_gets_new_addresses_and_every_call_has_an_end_in_the_trace()
     let outcome = system().run(&schedule, &RunOptions { trace: true, ..RunOptions::default() });
     assert_eq!(outcome.verdict, Verdict::Clean);
 
-    let calls = outcome.trace.iter().flat_map(notes).filter_map(|note| note.strip_prefix("call "));
+    let calls =
+        outcome.trace.iter().flat_map(note::texts).filter_map(|note| note.strip_prefix("call "));
     let ids: Vec<&str> = calls.filter_map(|note| note.split(' ').next()).collect();
     assert!(!ids.is_empty());
     for id in &ids {

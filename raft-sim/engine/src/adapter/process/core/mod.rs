@@ -7,7 +7,8 @@ mod boot;
 mod convert;
 mod describe;
 pub mod letter;
-pub(crate) mod operate;
+#[doc(hidden)]
+pub mod operate;
 #[doc(hidden)]
 pub mod options;
 mod serving;

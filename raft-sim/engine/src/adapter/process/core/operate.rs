@@ -12,11 +12,7 @@ use crate::schedule::{Expectation, Operation};
 
 /// Returns the input that performs `operation` on `node`, or `None` if no input corresponds to it.
 /// `planned` holds the settings from the run's plan.
-pub(crate) fn operation_of(
-    operation: &Operation,
-    node: &NodeState,
-    planned: &Settings,
-) -> Option<Input> {
+pub fn operation_of(operation: &Operation, node: &NodeState, planned: &Settings) -> Option<Input> {
     match *operation {
         Operation::AddLearner { member, witness } => {
             let node = NodeId(member);

@@ -63,14 +63,14 @@ pub fn options(plan: &Plan, command_bytes_max: u64) -> Options {
 }
 
 /// Applies one member's own byte limits for its log.
-pub(crate) fn limit_log(options: &mut Options, limits: LogBytes) {
+pub fn limit_log(options: &mut Options, limits: LogBytes) {
     options.snapshot_keep_bytes = limits.keep;
     options.retained_bytes_max = limits.retained;
     options.snapshot_growth = options.snapshot_growth.max(limits.growth);
 }
 
 /// Applies one member's option overrides. Fields of `tuning` that are zero are ignored.
-pub(crate) fn tune(options: &mut Options, tuning: Tuning) {
+pub fn tune(options: &mut Options, tuning: Tuning) {
     let overrides = [
         (&mut options.retained_entries_max, tuning.retained_entries),
         (&mut options.lagging_entries, tuning.lagging_entries),

@@ -276,5 +276,5 @@ fn golden_vectors() {
     )
     .unwrap();
 
-    expect_test::expect_file!["../../../../testdata/schedules/fates.txt"].assert_eq(&text);
+    expect_test::expect_file!["../../../../../testdata/schedules/fates.txt"].assert_eq(&text);
 }

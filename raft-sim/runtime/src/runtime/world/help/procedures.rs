@@ -7,10 +7,10 @@ use raft_runtime::{Admin, Limits, engine::Start, store::StoreError};
 
 use super::super::{Event, World, servers::Server, tasks::Duty};
 use crate::{
+    explain::words,
     oracle::{Phase, coverage::Point, servers},
     runtime::Application,
     schedule::Operation,
-    story::words,
 };
 
 impl<A: Application> World<'_, A> {
