@@ -1,5 +1,5 @@
-//! Repository hygiene checks: documentation links resolve, and module dependencies point in one
-//! direction.
+//! Repository hygiene checks: documentation links resolve, module dependencies point in one
+//! direction, and released programs are fully optimised.
 //!
 //! Each check is a pure function from a [`tree::Tree`] to a list of problems, so it can be tested
 //! on a small faulty tree as well as run on the real one.
@@ -8,6 +8,7 @@ mod core_order;
 mod docs;
 mod layers;
 mod order;
+mod profiles;
 mod tree;
 
 use tree::Tree;
@@ -60,4 +61,12 @@ fn the_parts_of_the_node_do_not_depend_on_it() {
 #[test]
 fn public_modules_of_the_core_form_no_cycle() {
     assert_none(&core_order::check(&Tree::read()), "move the shared item to the lower module");
+}
+
+#[test]
+fn the_profile_dist_optimises_every_package() {
+    assert_none(
+        &profiles::check(&Tree::read()),
+        "give it `opt-level = 3` under [profile.dist.package] in Cargo.toml",
+    );
 }
