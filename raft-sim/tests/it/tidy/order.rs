@@ -38,7 +38,7 @@ const ENGINE: Order = &[
     &["process"],
     &["explain", "host"],
     &["oracle"],
-    &["outcome"],
+    &["outcome", "rules"],
     &["world"],
     &["system", "tape"],
     &["naive"],
@@ -59,10 +59,11 @@ const FRONT_DOOR: Order = &[
 ];
 
 /// The modules of the simulator that share a directory by subject, but have a layer of their own.
-const NESTED: [&str; 7] = [
+const NESTED: [&str; 8] = [
     "adapter/host/",
     "adapter/pipe/",
     "adapter/process/",
+    "explain/rules.rs",
     "explain/story/",
     "systems/layer/",
     "systems/naive/",
