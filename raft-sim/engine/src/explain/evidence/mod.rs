@@ -1,0 +1,255 @@
+//! The facts that a traced run records so that it can be explained.
+//!
+//! A trace line names an event and the basic state of its node. An explanation needs more: the
+//! contents of messages, what each node knew, what was durable, and what the node asked its driver
+//! to do. A traced run stores these facts in the field [`FIELD`] of each line. They are not part of
+//! the digest, and traces are compared without them. A run without a trace records nothing.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `status` | names the parts of a node's state |
+//! | `field` | gives types to the parts on which decisions depend |
+//! | `internals` | lists the private fields of a node |
+//! | `messages` | describes messages and log entries |
+//! | `records` | describes the entries of the state machine layer |
+//! | `steps` | describes the other inputs and outputs of a node |
+//! | `obstacle` | names the lasting effects of faults |
+//! | `plain` | turns `Debug` output into words |
+
+mod field;
+pub mod internals;
+pub(crate) mod messages;
+mod obstacle;
+pub mod plain;
+#[cfg(any(feature = "layer", feature = "runtime"))]
+mod records;
+pub mod status;
+pub mod steps;
+
+use core::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use raft_json::{Map, Value};
+use serde::{Deserialize, Serialize};
+
+pub use self::{
+    field::{Field, FieldValue, Meaning, NEW_DISK_MARK},
+    obstacle::{Obstacle, Obstacles},
+};
+pub use crate::subject::Topic;
+use crate::{
+    process::EntryId, schedule::Operation, subject::Subject, units::Ns, workload::kv::Call,
+};
+
+/// The field of a trace line that holds its evidence: a string with one JSON object per line. A
+/// tree of JSON values would make traced runs several times slower and larger.
+pub const FIELD: &str = "evidence";
+
+/// The terms of consecutive log entries, as pairs of a term and a number of entries.
+pub type Terms = Vec<(u64, u64)>;
+
+/// One fact about an event. `n` is the node that the fact concerns, which need not be the node of
+/// the event, because an operator or a fault can act on any node.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Evidence {
+    /// The following facts, and the notes of the line after the first `notes`, happened at `t`,
+    /// which is later than the event.
+    Time { t: Ns, notes: usize },
+    /// The writes, messages and applied entries in the notes of the line after the first `notes`
+    /// are those of node `n`.
+    Actor { n: u64, notes: usize },
+    /// The system declares deviations that make some unusual steps legal.
+    Deviations(Deviations),
+    /// A client begins operation `op`. The probe client is the one that the simulator adds.
+    Call { op: u64, call: Call, is_probe: bool },
+    /// The `view` of a node other than that of the event.
+    View { n: u64, view: Value },
+    /// The parts of a node's state that changed. An empty value means that the part is gone.
+    Status { n: u64, fields: BTreeMap<String, String> },
+    /// The log in memory was replaced from index `from` on.
+    Log { n: u64, from: u64, terms: Terms },
+    /// The log now starts after a snapshot, which covers entries with these terms.
+    Base { n: u64, terms: Terms },
+    /// The node writes an entry that is more than a plain command.
+    Entry { n: u64, index: u64, term: u64, topic: Topic, text: String },
+    /// The durable state changed: the term and vote, and the log from index `from` on.
+    Durable { n: u64, hard: Option<(u64, u64)>, from: Option<u64>, terms: Terms },
+    /// The node sends a message to `peer`.
+    Sent { n: u64, peer: u64, message: Message },
+    /// The node receives a message from `peer`.
+    Received { n: u64, peer: u64, message: Message },
+    /// An operator makes a request.
+    Request { n: u64, what: Operation },
+    /// The node receives another input, which `text` describes as a predicate.
+    Input { n: u64, topic: Topic, text: String },
+    /// The node emits another output, which `text` describes as a predicate.
+    Output { n: u64, topic: Topic, text: String },
+    /// The node crashed, and lost power if `power` is set.
+    Crash { n: u64, power: bool },
+    /// The subject of the violation that ended the run. Only the last line has this fact.
+    Violation(Box<Subject>),
+    /// From `t` on, `all` are the obstacles other than nodes that are down.
+    Obstacles { t: Ns, all: Obstacles },
+    /// The fault of this line could not be injected.
+    FaultSkipped {},
+    /// The entries that were committed before the group started.
+    Inherited(Inherited),
+    /// The node computes its response to the client operation `op`.
+    Answer { n: u64, op: u64 },
+    /// The node reports that the write `op`, which it had accepted, will never take effect.
+    Superseded { n: u64, op: u64 },
+    /// The client operation `op` is a read that asks for this consistency `level`.
+    ReadLevel { op: u64, level: String },
+    /// The private fields of the node at the end of a failed run.
+    Internals { n: u64, fields: BTreeMap<String, String> },
+    /// The node accepts or completes the operator's request with the number `ticket`.
+    Ticket { n: u64, ticket: u64, is_pending: bool },
+    /// A replica of a named group takes a step. A group that is deleted and created again gets
+    /// the next `generation`.
+    GroupStep { group: String, generation: usize, line: Value },
+    /// A fact about the clients or state machines of a named group.
+    InGroup { group: String, fact: Box<Self> },
+    /// The goal for which the run has waited in vain.
+    Overdue(Overdue),
+    /// The run ended at `t`. Only the last line has this fact.
+    End { t: Ns },
+}
+
+/// The last entry from before the start of a group, such as the end of a restored backup. The
+/// oracles and the `view` of a line give all entries up to this one a placeholder term.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inherited {
+    pub(crate) index: u64,
+    /// The real term of the entry, or 0 if it is unknown.
+    pub(crate) term: u64,
+}
+
+impl Inherited {
+    /// Returns the real term of the entry at `index`, or 0 if it is unknown.
+    pub fn real_term(self, index: u64, reported: u64) -> u64 {
+        match index.cmp(&self.index) {
+            Ordering::Less => 0,
+            Ordering::Equal => self.term,
+            Ordering::Greater => reported,
+        }
+    }
+
+    /// Returns the real terms of `ids`.
+    pub(crate) fn terms(self, ids: &[EntryId]) -> Terms {
+        let term = |id: &EntryId| self.real_term(id.position.index.0, id.position.term.0);
+        let runs = ids.chunk_by(|previous, next| term(previous) == term(next));
+        runs.map(|run| (term(&run[0]), run.len() as u64)).collect()
+    }
+}
+
+/// A goal that a stalled run has not reached.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Overdue {
+    /// The named group that is stuck, or `None` for the main group.
+    pub group: Option<String>,
+    pub node: Option<u64>,
+    /// A sentence for each goal, one per line. It is empty if the steps of the nodes reveal the goal.
+    pub text: String,
+    /// Whether the goal is to close a connection that has long been dead.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub keeps_dead_connection: bool,
+}
+
+#[cfg(feature = "runtime")]
+impl Overdue {
+    /// Returns the goal that node `n` takes `step`, which is a phrase such as "become a voter".
+    pub fn of(n: u64, step: &str) -> Self {
+        Self { node: Some(n), text: format!("n{n} had to {step}"), ..Self::default() }
+    }
+}
+
+/// The declared deviations of a system that matter for checking its steps.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deviations {
+    /// A follower may record the leader of its term as its vote.
+    pub votes_for_leader: bool,
+    /// A candidate may request votes before its own vote is durable.
+    pub early_requests: bool,
+    /// A candidate may still request votes when the election is over.
+    pub late_requests: bool,
+    /// A leader may continue its term after a restart.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub resumes_term: bool,
+    /// A stored vote only names the candidate to which the term belongs.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub ballots: bool,
+    /// A follower whose log conflicts with a committed entry may drop earlier entries too.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub drops_conflicting_log: bool,
+    /// One step may finish the work of a term and begin the next term.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub merges_terms: bool,
+}
+
+/// The contents of a message.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Message {
+    /// The kind, as in the field `kind` of a trace line.
+    pub kind: String,
+    pub term: u64,
+    /// A noun phrase that describes the message.
+    pub text: String,
+    /// The number that identifies the message in the run, if the network numbers its messages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<u64>,
+    /// The first and last index of the entries that the message carries. For an acknowledgement,
+    /// both are the match index.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entries: Option<(u64, u64)>,
+    /// The term and index at which the log of a candidate ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_end: Option<(u64, u64)>,
+    /// Whether a response grants the vote or accepts the entries, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accepts: Option<bool>,
+    /// The number of the leader's round of heartbeats that an append carries or a response echoes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub round: Option<u64>,
+}
+
+/// Returns the evidence in the fields of a trace line. Kinds that this version does not know are
+/// skipped.
+pub fn of(fields: &Map<String, Value>) -> impl Iterator<Item = Evidence> {
+    let all = fields.get(FIELD).and_then(Value::as_str).unwrap_or_default();
+    all.lines().filter_map(parse)
+}
+
+/// Returns the evidence whose variant has the name `kind` in a trace, without parsing the rest.
+pub fn of_kind(fields: &Map<String, Value>, kind: &str) -> impl Iterator<Item = Evidence> {
+    let all = fields.get(FIELD).and_then(Value::as_str).unwrap_or_default();
+    let wanted = all.lines().filter(move |fact| fact.split('"').nth(1) == Some(kind));
+    wanted.filter_map(parse)
+}
+
+/// Parses one fact. As a closure, this parser would be compiled in the caller's package.
+fn parse(fact: &str) -> Option<Evidence> {
+    raft_json::from_str(fact).ok()
+}
+
+/// Adds `fact` to the evidence in the fields of a trace line.
+pub fn append(fields: &mut Map<String, Value>, fact: &Evidence) {
+    let Ok(fact) = raft_json::to_string(fact) else { return };
+    let all = match fields.get(FIELD).and_then(Value::as_str) {
+        Some(earlier) => format!("{earlier}\n{fact}"),
+        None => fact,
+    };
+    fields.insert(FIELD.to_owned(), all.into());
+}
+
+/// Formats node ids as a list, for example `n1, n2 and n3`.
+pub(crate) fn nodes(list: &[raft_core::NodeId]) -> String {
+    match list {
+        [] => String::new(),
+        [only] => only.to_string(),
+        [first @ .., last] => {
+            let first: Vec<String> = first.iter().map(ToString::to_string).collect();
+            format!("{} and {last}", first.join(", "))
+        }
+    }
+}
