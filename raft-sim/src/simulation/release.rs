@@ -1,7 +1,8 @@
 //! The facts about the application that the cluster asks for without a state machine.
 //!
 //! The cluster and its world are compiled again for each type of state machine, which takes long.
-//! Those types therefore state only a version, and look up the rest of the code while they run.
+//! Those types therefore state only a version, and look up the rest of the code while they run. A
+//! simulated cluster must thus examine its requests only on the thread that runs it.
 
 use std::{cell::RefCell, marker::PhantomData};
 

@@ -32,6 +32,7 @@
 
 mod expect;
 mod forge;
+#[doc(hidden)]
 pub mod interpreter;
 mod parse;
 mod pattern;

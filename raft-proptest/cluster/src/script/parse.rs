@@ -320,12 +320,15 @@ pub(super) fn position(text: &str) -> Result<LogPosition, String> {
 /// Parses a duration such as `150ms`, `20us`, `3s` or `7ns` into nanoseconds.
 ///
 /// # Errors
-/// Fails unless `text` ends in a unit such as `ms` or `s`, and the nanoseconds fit into a `u64`.
+/// Fails unless `text` is a number and one of these units, and the nanoseconds fit into a `u64`.
 pub fn duration(text: &str) -> Result<u64, String> {
-    // The library also accepts `0`, which is a number in a script, and `5M`, which means months.
-    let Some(parsed) = humantime::parse_duration(text).ok().filter(|_| text.ends_with('s')) else {
-        return Err(format!("expected a duration such as 150ms, found {text:?}"));
+    // The library also accepts `0`, which is a number in a script, and `1M30s`, which has a month.
+    let unit = text.trim_start_matches(|c: char| c.is_ascii_digit());
+    let parsed = match unit {
+        "ns" | "us" | "ms" | "s" => humantime::parse_duration(text).ok(),
+        _ => None,
     };
+    let parsed = parsed.ok_or(format!("expected a duration such as 150ms, found {text:?}"))?;
     u64::try_from(parsed.as_nanos())
         .map_err(|_| format!("the duration {text} does not fit into 64 bits of nanoseconds"))
 }
@@ -412,7 +415,9 @@ mod tests {
         assert_eq!(duration("20us"), Ok(20_000));
         assert_eq!(duration("3s"), Ok(3_000_000_000));
         assert_eq!(duration("18446744073709551615ns"), Ok(u64::MAX));
-        for text in ["3", "0", "5M", "s", "18446744074s"] {
+        for text in
+            ["3", "0", "5M", "1M30s", "18446744073709551615s500ms500ms", "s", "18446744074s"]
+        {
             assert!(duration(text).is_err(), "{text}");
         }
         assert_eq!(list(number)("(1,2)"), Ok(vec![1, 2]));

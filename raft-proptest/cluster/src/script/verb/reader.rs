@@ -60,7 +60,12 @@ impl Reader<'_> {
         read: fn(&mut Self, &str) -> Result<T, String>,
     ) -> Result<Option<T>, String> {
         let Some(text) = self.args.value(key) else { return Ok(None) };
-        read(self, text).map(Some).map_err(|why| format!("{key}: {why}"))
+        let earlier = self.needs.beyond_limits.take();
+        let value = read(self, text);
+
+        let name_key = |why| format!("{key}: {why}");
+        self.needs.beyond_limits = earlier.or(self.needs.beyond_limits.take().map(name_key));
+        value.map(Some).map_err(name_key)
     }
 
     /// Returns `id`, which the simulator requires to be that of a server.

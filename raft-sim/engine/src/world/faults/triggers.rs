@@ -82,7 +82,6 @@ impl Triggers {
     /// nothing if the fault does not apply to `node`, or if `node` already has a reservation.
     ///
     /// A file system reaches some moments in the middle of a job, so its crash is arranged in advance.
-    #[cfg_attr(not(feature = "runtime"), allow(dead_code, reason = "only files need this"))]
     pub(crate) fn reserve(&mut self, node: NodeId, moment: Moment) -> Option<TriggeredFault> {
         if self.waiting.iter().any(|waiting| waiting.reserved_for == Some(node)) {
             return None;
@@ -101,7 +100,6 @@ impl Triggers {
     }
 
     /// Removes and returns the fault that is reserved for `node`.
-    #[cfg_attr(not(feature = "runtime"), allow(dead_code, reason = "only files need this"))]
     pub(crate) fn take_reserved(&mut self, node: NodeId) -> Option<TriggeredFault> {
         let at = self.waiting.iter().position(|waiting| waiting.reserved_for == Some(node))?;
         Some(self.waiting.remove(at).fault)
