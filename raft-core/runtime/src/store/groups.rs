@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, io, sync::Arc};
 
 use bytes::Bytes;
 use raft_core::{
-    GroupId, Incarnation, Options,
+    GroupId, Incarnation, LogIndex, Options,
     chunk::SnapshotDigest,
     driver::{Batch, Journal},
     rsm::{Format, MachineHalf},
@@ -128,6 +128,12 @@ impl Storage {
     /// Returns whether the named group `id` is known to have no configuration. An error counts as data, and
     /// is reported when the replica is loaded.
     pub(crate) fn has_blank_journal(&mut self, id: GroupId) -> bool {
+        let first_entries =
+            self.store().and_then(|store| store.read(id, LogIndex(1), LogIndex(u64::MAX), 1));
+        if !first_entries.is_ok_and(|entries| entries.is_empty()) {
+            return false;
+        }
+
         let Ok(journal) = self.recover(id, 0) else { return false };
         journal.log().inspect().is_ok_and(|disk| disk.configuration.is_blank())
     }

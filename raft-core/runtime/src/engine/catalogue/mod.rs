@@ -16,7 +16,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raft_core::{GroupId, Incarnation, LogIndex, NodeId};
+use raft_core::{GroupId, LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::machine::SharedCatalogue;
@@ -95,14 +95,6 @@ impl Catalogue {
 
     pub(super) fn has_registered(&self, host: NodeId) -> bool {
         self.is_complete || self.registered.contains(&host)
-    }
-
-    /// Returns the present and former replicas on `host` that the rows remember.
-    pub(super) fn replicas_on(&self, host: NodeId) -> impl Iterator<Item = Incarnation> {
-        // An invitation does not come from the host, and stands for no replica.
-        let is_invited = move |row: &Row| row.holders.get(&host).is_some_and(Holder::is_invited);
-        let rows = self.rows.values().filter(move |row| !is_invited(row));
-        rows.flat_map(move |row| row.earlier_replicas(host))
     }
 
     /// Applies the entry at `index`, and adds the groups whose rows have changed to `changed`.

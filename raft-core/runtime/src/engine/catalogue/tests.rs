@@ -390,23 +390,13 @@ fn a_lost_former_member_keeps_its_group_only_while_the_members_are_in_doubt() {
 }
 
 #[test]
-fn the_catalogue_knows_no_replica_of_a_host_that_was_repaired_before_it_registered() {
-    let replicas = |log: &Log, host| Vec::from_iter(log.catalogue.replicas_on(NodeId(host)));
+fn the_catalogue_becomes_complete_without_a_host_that_is_being_repaired() {
     let mut log = Log::upgraded();
     log.change(1, adopt(10, 5));
-    log.change(2, adopt(0, 0));
 
     log.hosts.pop(); // The repair removes the host for a moment.
     log.report(9, &[1, 2]);
     assert!(log.catalogue.is_complete());
-
-    log.hosts.push(NodeId(3));
-    let generation = log.row().generation;
-    log.change(1, Change::Invite { generation, from: NodeId(1), to: NodeId(3) });
-    assert!(log.row().holders[&NodeId(3)].is_invited());
-    assert_eq!(replicas(&log, 3), []);
-    assert_eq!(replicas(&log, 1), [Incarnation(10)]);
-    assert_eq!(replicas(&log, 2), [Incarnation(0)]);
 }
 
 #[test]

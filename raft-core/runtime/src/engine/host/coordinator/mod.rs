@@ -126,9 +126,7 @@ impl Host {
             is_stand_in: self.repair.is_stand_in(),
             is_repairing: self.is_repairing(),
             awaits_addition: self.record.is_joining && !self.record.was_added,
-            // A recovery drops the terms of the bootstrap, but keeps the catalogue.
-            began_with_catalogue: self.record.founding.is_some()
-                || !self.record.replaced.is_empty(),
+            has_listed_groups: self.record.has_listed_groups(),
         };
         Dispatch::new(&mut self.groups, host, self.resources.lend(now, network))
     }
@@ -319,11 +317,16 @@ impl Host {
 
     fn run_named(&mut self, now: Instant, network: &mut Network) {
         let batch = self.dispatch(now, network).run_named();
-        if self.record.has_sole_voter
-            && self.groups.named().is_some_and(|named| named.has_registered(self.node().id()))
+        let is_pending = self.record.has_sole_voter || !self.record.has_listed_groups();
+        if is_pending
+            && let Some(named) = self.groups.named()
+            && named.has_registered(self.node().id())
         {
+            let has_registered = self.record.has_registered || !named.is_repaired();
+            self.needs_refresh |=
+                self.record.has_sole_voter || has_registered != self.record.has_registered;
             self.record.has_sole_voter = false;
-            self.needs_refresh = true;
+            self.record.has_registered = has_registered;
         }
 
         if let Some(batch) = batch {

@@ -48,8 +48,8 @@ pub(in crate::engine::host) struct HostState {
     pub(in crate::engine::host) is_stand_in: bool,
     pub(in crate::engine::host) is_repairing: bool,
     pub(in crate::engine::host) awaits_addition: bool,
-    /// Whether the cluster is known to have had a catalogue since its bootstrap or recovery.
-    pub(in crate::engine::host) began_with_catalogue: bool,
+    /// Whether the catalogue is known to list every group that this host has lost.
+    pub(in crate::engine::host) has_listed_groups: bool,
 }
 
 /// A consequence of a signal that only the host can carry out.

@@ -262,10 +262,10 @@ impl Entry {
 
     /// Drops a replica outside the engine, because freeing a large state or closing a database can
     /// take seconds.
-    fn drop_in_pool(
+    pub(super) fn drop_in_pool(
         &mut self,
         id: GroupId,
-        group: Box<dyn Group>,
+        replica: impl Send + 'static,
         final_state: Option<FinalStateJob>,
         io: &mut Io<'_>,
     ) {
@@ -273,7 +273,7 @@ impl Entry {
         io.run_shared(Queue::Machine(id), false, move || {
             let drop_group = || {
                 let final_state = final_state.and_then(|job| job());
-                drop(group);
+                drop(replica);
                 final_state
             };
             Ok(Done::Dropped(id, contain(drop_group).unwrap_or_default()))

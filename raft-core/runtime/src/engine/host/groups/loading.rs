@@ -182,7 +182,10 @@ impl Table {
         let Some(entry) = self.entries.get_mut(&id) else { return };
         let Started { mut group, boot, types, predecessors, seed, release } = match started {
             Ok(started) => started,
-            Err(NotStarted { error, .. }) => {
+            Err(NotStarted { error, machine }) => {
+                if let Some(machine) = machine {
+                    entry.drop_in_pool(id, machine, None, io);
+                }
                 entry.stage = entry.ended(Err(error), io);
                 return;
             }

@@ -324,6 +324,10 @@ impl NamedGroups {
         self.shared.registrar.knows_rows_of(me)
     }
 
+    pub(super) const fn is_repaired(&self) -> bool {
+        self.shared.is_repaired
+    }
+
     fn submit(&mut self, id: GroupId, change: Change) {
         self.shared.registrar.submit(id, change);
     }

@@ -89,6 +89,8 @@ pub(in crate::engine::host) struct HostRecord {
     /// The latest addresses to join that are known to have led to this node's cluster.
     pub(in crate::engine::host) join_addresses: Option<Vec<String>>,
     pub(in crate::engine::host) conflict: Option<Conflict>,
+    /// Whether the catalogue has listed this host's replicas at a time without `damaged.` files.
+    pub(in crate::engine::host) has_registered: bool,
 }
 
 /// The durable state of a repair that is not complete.
@@ -106,7 +108,7 @@ impl HostRecord {
 
     pub(in crate::engine::host) fn decode(bytes: &[u8]) -> Option<Self> {
         // The zeros stand for the fields that were appended after the record was written.
-        let mut record: Self = postcard::from_bytes(&[bytes, &[0; 32]].concat()).ok()?;
+        let mut record: Self = postcard::from_bytes(&[bytes, &[0; 64]].concat()).ok()?;
         removal::set_extensions(&mut record.removals, &record.removal_extensions);
         Some(record)
     }
@@ -124,6 +126,12 @@ impl HostRecord {
     pub(in crate::engine::host) fn is_settled(&self) -> bool {
         let has_claim = self.repair.is_some() || self.is_joining || self.is_returning;
         !self.addresses.is_empty() && !has_claim
+    }
+
+    /// Returns whether the catalogue is known to list every named group that this host could lose. A
+    /// cluster with `founding` terms has had its catalogue from the start.
+    pub(in crate::engine::host) const fn has_listed_groups(&self) -> bool {
+        self.founding.is_some() || self.has_registered
     }
 
     /// Returns whether this node is a voter with at most one other member, so that every quorum needs it.

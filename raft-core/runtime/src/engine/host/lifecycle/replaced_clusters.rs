@@ -48,7 +48,8 @@ impl Replaced {
         members: &raft_core::Configuration,
         former: raft_core::Incarnation,
     ) -> bytes::Bytes {
-        let record = record.and_then(HostRecord::decode);
+        let record = record.and_then(HostRecord::decode).unwrap_or_default();
+        let has_registered = record.has_listed_groups();
         let HostRecord {
             mut addresses,
             replicates_addresses,
@@ -56,7 +57,7 @@ impl Replaced {
             removals,
             incarnations,
             ..
-        } = record.unwrap_or_default();
+        } = record;
 
         addresses.retain(|node, _| members.is_member(*node));
         replaced.retain(|earlier| earlier.cluster != self.cluster);
@@ -70,6 +71,7 @@ impl Replaced {
             replaced,
             removals,
             incarnations,
+            has_registered,
             ..Default::default()
         };
         record.add_incarnation(former);

@@ -13,7 +13,6 @@ use crate::{
         host::{
             groups::{Io, member::Member, types::Verdicts},
             lifecycle::leader_proposals::founding,
-            repair::damaged_server::creation_ms,
         },
     },
     schema,
@@ -140,19 +139,9 @@ impl Io<'_> {
     ///
     /// Withholding the registration of such a host would not protect its groups, because the repair
     /// removes the host for a moment, and the catalogue is then complete without it.
-    fn may_have_lost_unknown_groups(&self) -> bool {
-        let has_registered_earlier = |catalogue: &Catalogue| {
-            predates(catalogue.replicas_on(self.hosts.id()), self.incarnation)
-        };
-        self.shared.is_repaired
-            && !self.host.began_with_catalogue
-            && !self.shared.registrar.read(has_registered_earlier)
+    const fn may_have_lost_unknown_groups(&self) -> bool {
+        self.shared.is_repaired && !self.host.has_listed_groups
     }
-}
-
-/// Returns whether any of a host's `replicas` is older than its `disk`.
-fn predates(mut replicas: impl Iterator<Item = Incarnation>, disk: Incarnation) -> bool {
-    replicas.any(|replica| creation_ms(replica) < creation_ms(disk))
 }
 
 fn may_be_lost(name: &str) -> Error {
@@ -219,25 +208,4 @@ fn obstacle_to_creation(
         Some(_) => None,
     };
     plan.members.iter().find_map(difference).unwrap_or_else(|| "the hosts have no quorum".into())
-}
-
-#[cfg(test)]
-mod tests {
-    use rand::SeedableRng;
-    use rand_chacha::ChaCha8Rng;
-
-    use super::*;
-    use crate::engine::host::repair::damaged_server::new_incarnation;
-
-    #[test]
-    fn a_replica_that_was_rebuilt_after_a_repair_shows_no_earlier_registration() {
-        let mut random = ChaCha8Rng::seed_from_u64(0);
-        let [lost, disk, immediate, later] =
-            [1_000, 2_000, 2_000, 3_000].map(|unix_ms| new_incarnation(&mut random, unix_ms));
-
-        assert!(!predates([].into_iter(), disk));
-        assert!(!predates([immediate, later].into_iter(), disk));
-        assert!(predates([later, lost].into_iter(), disk));
-        assert!(predates([Incarnation(0)].into_iter(), disk), "0.1.2 has stored this replica");
-    }
 }

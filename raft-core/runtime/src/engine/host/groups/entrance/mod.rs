@@ -266,6 +266,10 @@ impl Member {
                     return true;
                 }
                 application.early_request = Some(envelope.clone());
+                if envelope.to_incarnation == incarnation {
+                    // Only a replica that is awake enters the row.
+                    self.on_activity(io);
+                }
             }
             (Entrance::Outside(application), _) if application.invitation.is_none() => {
                 io.signal(envelope.from, self.id, GroupSignal::Application(incarnation));
