@@ -347,11 +347,7 @@ impl Watch {
     /// Removes the violation, if there is one, and returns the verdict of the run. `excuse` is the
     /// reason why the cluster did not have to recover. `cut_off_at` is the limit on events, if the run
     /// did not reach its end.
-    pub(crate) fn take_verdict(
-        &mut self,
-        excuse: Option<String>,
-        cut_off_at: Option<u64>,
-    ) -> Verdict {
+    pub fn take_verdict(&mut self, excuse: Option<String>, cut_off_at: Option<u64>) -> Verdict {
         match (self.violation.take(), excuse, cut_off_at) {
             (Some(violation), ..) => Verdict::Violation(violation),
             (None, Some(why), _) => Verdict::Excused(why),

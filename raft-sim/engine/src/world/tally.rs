@@ -9,7 +9,7 @@ use crate::{
 
 /// The numbers of faults of each kind that a run has injected, and that it could not apply.
 #[derive(Debug)]
-pub(crate) struct FaultCounts {
+pub struct FaultCounts {
     axes: Vec<AxisCount>,
 }
 
@@ -21,7 +21,7 @@ impl Default for FaultCounts {
 
 impl FaultCounts {
     /// Counts a fault as injected if it `is_applied`, and as refused otherwise.
-    pub(crate) fn count(&mut self, axis: AxisId, is_applied: bool) {
+    pub fn count(&mut self, axis: AxisId, is_applied: bool) {
         let count = &mut self.axes[axis as usize];
         if is_applied {
             count.injected += 1;
@@ -48,7 +48,7 @@ impl FaultCounts {
 
     /// Returns the statistics for each kind of fault. They also show which kinds `schedule` enables,
     /// and include the drifting clocks, which are not injected as events.
-    pub(crate) fn summary(&self, schedule: &Schedule) -> Vec<AxisCount> {
+    pub fn summary(&self, schedule: &Schedule) -> Vec<AxisCount> {
         let mut axes = self.axes.clone();
         for (count, axis) in axes.iter_mut().zip(AxisId::ALL) {
             count.on = schedule.plan.has(*axis);

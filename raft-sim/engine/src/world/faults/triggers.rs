@@ -12,13 +12,13 @@ use crate::{
 
 /// A fault that is waiting for its trigger.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct TriggeredFault {
-    pub(crate) moment: Moment,
+pub struct TriggeredFault {
+    pub moment: Moment,
     /// The id of the node on which the trigger must occur, or [`Fault::ANY_NODE`].
-    pub(crate) node: u64,
-    pub(crate) after_outputs: u64,
-    pub(crate) strike: Strike,
-    pub(crate) for_ns: Ns,
+    pub node: u64,
+    pub after_outputs: u64,
+    pub strike: Strike,
+    pub for_ns: Ns,
 }
 
 impl TriggeredFault {
@@ -28,7 +28,7 @@ impl TriggeredFault {
 
     /// Returns how many outputs of the triggering step are executed before the fault. All of them
     /// are if the fault is not a crash.
-    pub(crate) fn outputs_left(&self) -> usize {
+    pub fn outputs_left(&self) -> usize {
         match self.strike {
             Strike::Kill | Strike::PowerLoss | Strike::PowerLossOfAll => {
                 usize::try_from(self.after_outputs).unwrap_or(usize::MAX)
@@ -47,27 +47,27 @@ struct Waiting {
 
 /// The armed faults, in the order in which they were armed.
 #[derive(Debug, Default)]
-pub(crate) struct Triggers {
+pub struct Triggers {
     waiting: Vec<Waiting>,
 }
 
 impl Triggers {
-    pub(crate) fn arm(&mut self, fault: TriggeredFault) {
+    pub fn arm(&mut self, fault: TriggeredFault) {
         self.waiting.push(Waiting { fault, reserved_for: None });
     }
 
     /// Returns whether no fault is armed.
-    pub(crate) const fn is_idle(&self) -> bool {
+    pub const fn is_idle(&self) -> bool {
         self.waiting.is_empty()
     }
 
     /// Cancels all armed faults.
-    pub(crate) fn disarm(&mut self) {
+    pub fn disarm(&mut self) {
         self.waiting.clear();
     }
 
     /// Removes and returns the first fault for `node` whose moment `occurs`.
-    pub(crate) fn take(
+    pub fn take(
         &mut self,
         node: NodeId,
         occurs: impl Fn(Moment) -> bool,
@@ -82,7 +82,7 @@ impl Triggers {
     /// nothing if the fault does not apply to `node`, or if `node` already has a reservation.
     ///
     /// A file system reaches some moments in the middle of a job, so its crash is arranged in advance.
-    pub(crate) fn reserve(&mut self, node: NodeId, moment: Moment) -> Option<TriggeredFault> {
+    pub fn reserve(&mut self, node: NodeId, moment: Moment) -> Option<TriggeredFault> {
         if self.waiting.iter().any(|waiting| waiting.reserved_for == Some(node)) {
             return None;
         }
@@ -100,7 +100,7 @@ impl Triggers {
     }
 
     /// Removes and returns the fault that is reserved for `node`.
-    pub(crate) fn take_reserved(&mut self, node: NodeId) -> Option<TriggeredFault> {
+    pub fn take_reserved(&mut self, node: NodeId) -> Option<TriggeredFault> {
         let at = self.waiting.iter().position(|waiting| waiting.reserved_for == Some(node))?;
         Some(self.waiting.remove(at).fault)
     }
