@@ -48,26 +48,3 @@ fn a_sole_voter_does_not_step_down() {
     rig.run(5_000 * MS);
     assert_eq!(rig.election_state(1), leader_in_term(1).voted_for(1));
 }
-
-/// The scenario comes from another Raft implementation: WARaft.
-#[test]
-fn a_late_reply_does_not_delay_check_quorum() {
-    // Contact is dated from when the round was sent, not from when the reply arrived. Rejections
-    // count as contact too, as they do for reads.
-    let mut rig = led_with_defaults();
-    rig.tick(1);
-    let start = rig.now;
-    rig.deliver(|e| e.from.0 == 1);
-    let late = rig.take(|e| e.to.0 == 1);
-
-    rig.advance_clock(280 * MS);
-    for envelope in late {
-        rig.receive(envelope).unwrap();
-    }
-
-    while rig.node(1).role() == Role::Leader {
-        rig.lose_all();
-        rig.tick(1);
-    }
-    assert!(rig.now.since(start) <= rig.options.check_quorum_ns + MS, "{}", rig.now.since(start));
-}

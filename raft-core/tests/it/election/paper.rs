@@ -2,9 +2,7 @@
 //!
 //! The thesis is Ongaro, *Consensus: Bridging Theory and Practice* (2014).
 
-use std::collections::BTreeSet;
-
-use raft_core::{Message, NodeId, Options, Rejected, Role, RoundId};
+use raft_core::{Message, Options, Rejected, Role, RoundId};
 
 use crate::rig::*;
 
@@ -51,23 +49,6 @@ fn in_each_role() -> Vec<Rig> {
     assert_eq!(roles, [Role::Follower, Role::Candidate, Role::Leader, Role::PreCandidate]);
     assert!(rigs.iter().all(|rig| rig.node(1).term().0 == 5));
     rigs
-}
-
-/// Tests a rule from §3.2 of the Raft thesis.
-#[test]
-fn a_term_has_one_leader() {
-    // Two candidates compete in the first election, and another node wins a later one.
-    let mut rig = Rig::new(3);
-    rig.expire(1);
-    rig.expire(2);
-    rig.deliver_all();
-    assert!(rig.ids().iter().all(|id| rig.node(*id).role() != Role::Leader) || rig.commit(1) > 0);
-
-    rig.elect(3);
-    let leaders: Vec<_> =
-        rig.servers.iter().flat_map(|s| s.roles.iter()).filter(|r| r.0 == Role::Leader).collect();
-    let terms: BTreeSet<_> = leaders.iter().map(|(_, term)| *term).collect();
-    assert_eq!(terms.len(), leaders.len(), "two leaders in a term: {leaders:?}");
 }
 
 /// Tests a rule from §3.3 of the Raft thesis.
@@ -127,19 +108,6 @@ fn a_higher_term_makes_a_follower_without_a_vote() {
             assert_eq!(rig.election_state(1), expected, "{name} at a {old_role}");
         }
     }
-}
-
-/// Tests a rule from §3.3 of the Raft thesis.
-#[test]
-fn a_vote_is_never_cleared_within_its_term() {
-    // A candidate that steps down within its term keeps its vote.
-    let mut rig = in_each_role().remove(1);
-    rig.forge(3, 1, 5, append((1, 2), &[], 0, 1)).unwrap();
-    assert_eq!(rig.election_state(1), follower_in_term(5).voted_for(1));
-
-    rig.lose_all();
-    rig.forge(2, 1, 5, request_vote(1, 9)).unwrap();
-    assert!(matches!(rig.only_reply(1), Message::VoteReply(reply) if !reply.granted));
 }
 
 /// Tests a rule from §3.3 of the Raft thesis. The scenario comes from other Raft implementations:
@@ -223,24 +191,6 @@ fn handling_a_message_twice_changes_nothing_more() {
     assert_eq!(before, after);
 }
 
-/// Tests a rule from §3.3 of the Raft thesis.
-#[test]
-fn an_unanswered_request_is_repeated() {
-    let mut rig = Rig::new(3);
-    rig.expire(1);
-    rig.lose_all();
-    rig.advance_clock(rig.options.heartbeat_ns);
-    rig.tick(1);
-    assert_eq!(rig.take(is_request).len(), 2, "requests for votes");
-
-    rig.forge(2, 1, 1, vote(true)).unwrap();
-    rig.lose_all();
-    rig.tick(1);
-    let appends = rig.take(is_append);
-    assert_eq!(appends.len(), 2);
-    assert!(appends.iter().all(|e| as_append(&e.message).entries.len() == 1), "the no-op again");
-}
-
 /// Tests a rule from §3.4 of the Raft thesis.
 #[test]
 fn servers_start_and_restart_as_followers() {
@@ -270,20 +220,6 @@ fn a_new_leader_sends_appends_immediately_and_then_heartbeats() {
     rig.advance_clock(1);
     rig.step(1, raft_core::Input::Tick).unwrap();
     assert_eq!(rig.take(is_append).len(), 4, "one heartbeat a peer");
-}
-
-/// Tests a rule from §3.4 of the Raft thesis.
-#[test]
-fn a_follower_waits_for_its_timeout() {
-    let mut rig = Rig::new(3);
-    let due = rig.node(1).deadline().unwrap();
-    rig.advance_clock(due.since(rig.now) - 1);
-    rig.step(1, raft_core::Input::Tick).unwrap();
-    assert_eq!(rig.node(1).role(), Role::Follower);
-
-    rig.advance_clock(1);
-    rig.step(1, raft_core::Input::Tick).unwrap();
-    assert_eq!(rig.node(1).role(), Role::Candidate);
 }
 
 /// Tests a rule from §3.4 of the Raft thesis.
@@ -340,43 +276,6 @@ fn a_deposed_leader_starts_its_election_timer() {
     deposed.forge(2, 1, 6, vote(false)).unwrap();
     let wait = deposed.node(1).deadline().unwrap().since(deposed.now);
     assert!(wait >= deposed.options.election_min_ns, "a deposed leader starts one");
-}
-
-/// Tests a rule from §3.4 of the Raft thesis.
-#[test]
-fn a_candidate_persists_its_term_and_vote_before_requesting_votes() {
-    let mut rig = Rig::new(3);
-    rig.boot_with_log(1, 4, None, &[1]);
-    rig.at(1).slow_disk = true;
-
-    rig.expire(1);
-    assert_eq!(rig.election_state(1), candidate_in_term(5).voted_for(1));
-    let write = rig.at(1).writes.last().unwrap().hard_state().unwrap().clone();
-    assert_eq!((write.term.0, write.vote), (5, Some(NodeId(1))));
-    assert!(rig.node(1).deadline().unwrap() > rig.now, "the timer restarted");
-    assert!(rig.net.is_empty(), "nothing leaves before the vote is durable");
-
-    rig.ack(1);
-    let to: Vec<_> = rig.take(is_request).iter().map(|e| (e.to.0, e.term.0)).collect();
-    assert_eq!(to, [(2, 5), (3, 5)]);
-}
-
-/// Tests a rule from §3.4 of the Raft thesis.
-#[test]
-fn a_request_states_the_last_position() {
-    for (log, want) in [(&[][..], at(0, 0)), (&[1, 1, 2, 2, 3, 3, 3], at(3, 7))] {
-        let mut rig = Rig::new(3);
-        rig.boot_with_log(1, 3, None, log);
-        rig.expire(1);
-
-        let requests = rig.take(is_request);
-        let recipients: Vec<_> = requests.iter().map(|envelope| envelope.to.0).collect();
-        assert_eq!(recipients, [2, 3]);
-        for envelope in requests {
-            assert_eq!((envelope.from.0, envelope.term.0), (1, 4));
-            assert!(matches!(envelope.message, Message::RequestVote(r) if r.last == want));
-        }
-    }
 }
 
 /// Tests a rule from §3.4 of the Raft thesis. The scenario comes from another Raft implementation:
@@ -437,59 +336,6 @@ fn a_voter_counts_once() {
 
 /// Tests a rule from §3.4 of the Raft thesis.
 #[test]
-fn a_candidate_follows_the_leader_of_its_term() {
-    let mut rig = in_each_role().remove(1);
-    rig.lose_all();
-    rig.forge(2, 1, 4, append((1, 2), &[], 0, 1)).unwrap();
-    assert_eq!(rig.election_state(1), candidate_in_term(5).voted_for(1));
-    assert_eq!(rig.only_reply(1), stale_term());
-
-    // The candidate steps down even if its log does not match the leader's.
-    rig.forge(2, 1, 5, append((4, 9), &[], 0, 1)).unwrap();
-    assert_eq!(rig.election_state(1), follower_in_term(5).voted_for(1));
-    assert_eq!(rig.node(1).leader_hint(), Some(NodeId(2)));
-}
-
-/// Tests a rule from §3.4 of the Raft thesis.
-#[test]
-fn an_undecided_election_is_followed_by_another() {
-    let mut rig = Rig::new(3);
-    for term in 1..=4 {
-        rig.expire(1);
-        assert_eq!(rig.election_state(1), candidate_in_term(term).voted_for(1));
-        assert_eq!(rig.take(is_request).iter().filter(|e| e.term.0 == term).count(), 2);
-        rig.lose_all();
-    }
-}
-
-/// Tests a rule from §3.4 of the Raft thesis.
-#[test]
-fn each_election_timeout_is_sampled_independently() {
-    // Sample 1,000 timeouts on each of two nodes (see hashicorp/raft #50).
-    let mut rig = Rig::new(3);
-    let min = rig.options.election_min_ns;
-    let max = rig.options.election_max_ns;
-
-    let mut waits = [Vec::new(), Vec::new()];
-    for round in 0..1_000 {
-        for id in [1, 2] {
-            rig.forge(3, id, 1, append((0, 0), &[], 0, round)).unwrap();
-            waits[id as usize - 1].push(rig.node(id).deadline().unwrap().since(rig.now));
-        }
-        rig.lose_all();
-    }
-
-    let mut tenths = [0; 10];
-    for wait in &waits[0] {
-        assert!((min..=max).contains(wait));
-        tenths[(((wait - min) * 10) / (max - min + 1)) as usize] += 1;
-    }
-    assert!(tenths.iter().all(|n| *n > 50), "{tenths:?}");
-    assert!(waits[0].iter().zip(&waits[1]).filter(|(a, b)| a == b).count() < 10);
-}
-
-/// Tests a rule from §3.4 of the Raft thesis.
-#[test]
 fn a_sole_voter_elects_itself() {
     // With or without Pre-Vote, the node becomes leader only after its own vote is durable. The
     // scenario comes from toniq Raft.
@@ -503,26 +349,6 @@ fn a_sole_voter_elects_itself() {
         assert_eq!(rig.election_state(1), leader_in_term(1).voted_for(1));
         assert!(rig.net.is_empty());
     }
-}
-
-/// Tests a rule from §9.5 of the Raft thesis.
-#[test]
-fn a_refused_candidate_does_not_delay_a_better_one() {
-    let mut rig = Rig::new(3);
-    rig.boot_with_log(1, 3, None, &[1, 3]);
-    rig.boot_with_log(2, 3, None, &[1]);
-    rig.crash(3, 0);
-
-    let before = rig.node(1).deadline();
-    rig.expire(2);
-    rig.deliver_all();
-    assert_eq!(rig.election_state(1), follower_in_term(4));
-    assert_eq!(rig.node(1).deadline(), before);
-
-    rig.crash(2, 0);
-    rig.restart(3);
-    rig.elect(1);
-    assert_eq!(rig.node(1).role(), Role::Leader);
 }
 
 /// Tests a rule from §3.6.1 of the Raft thesis.

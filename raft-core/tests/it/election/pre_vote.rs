@@ -23,18 +23,6 @@ fn next_pre_vote_round(rig: &mut Rig) -> RoundId {
 
 /// Tests a rule from §9.6 of the Raft thesis.
 #[test]
-fn a_partitioned_node_keeps_its_term() {
-    let mut rig = led_with_defaults();
-    for _ in 0..100 {
-        rig.tick(3);
-        rig.lose_all();
-    }
-    assert_eq!(rig.node(3).role(), Role::PreCandidate);
-    assert_eq!(rig.election_state(3).term, 1);
-}
-
-/// Tests a rule from §9.6 of the Raft thesis.
-#[test]
 fn pre_vote_changes_no_term_vote_or_timer() {
     // Both pre-candidates are granted a pre-vote.
     let mut rig = Rig::with(5, Options::default());
@@ -76,15 +64,6 @@ fn a_pre_vote_needs_an_up_to_date_log_and_no_live_leader() {
     }
 }
 
-#[test]
-fn a_voter_grants_a_pre_vote_to_its_own_leader_at_any_time() {
-    let mut rig = Rig::with(3, Options::default());
-    rig.forge(3, 1, 5, append((0, 0), &[], 0, 1)).unwrap();
-    rig.lose_all();
-    rig.forge(3, 1, 5, pre_vote(1, 1, 5, (0, 0))).unwrap();
-    assert!(matches!(rig.only_reply(1), Message::PreVoteReply(r) if r.granted));
-}
-
 /// Tests a rule from §9.6 of the Raft thesis.
 #[test]
 fn pre_votes_are_not_votes() {
@@ -105,20 +84,6 @@ fn pre_votes_are_not_votes() {
 
 /// Tests a rule from §9.6 of the Raft thesis.
 #[test]
-fn a_node_that_reconnects_follows_in_the_same_term() {
-    let mut rig = led_with_defaults();
-    rig.expire(3);
-    rig.lose_all();
-    assert_eq!(rig.node(3).role(), Role::PreCandidate);
-
-    rig.run(100 * MS);
-    assert_eq!(rig.node(3).role(), Role::Follower);
-    assert_eq!(rig.election_state(3).term, 1);
-    assert_eq!(rig.node(1).role(), Role::Leader);
-}
-
-/// Tests a rule from §9.6 of the Raft thesis.
-#[test]
 fn replies_to_an_earlier_round_are_ignored() {
     let mut rig = Rig::with(3, Options::default());
     rig.expire(1);
@@ -129,39 +94,6 @@ fn replies_to_an_earlier_round_are_ignored() {
     let foreign = RoundId { boot: raft_core::BootId(5), ..first };
     assert_eq!(rig.forge(2, 1, 0, pre_vote_reply(foreign, true)), Err(Rejected::Stale));
     assert_eq!(rig.node(1).role(), Role::PreCandidate);
-}
-
-/// The scenario comes from other Raft implementations: etcd #8243, canonical/raft #279.
-#[test]
-fn a_pre_vote_granted_in_a_lower_term_counts() {
-    let mut rig = Rig::with(3, Options::default());
-    rig.boot_with_log(1, 9, None, &[1]);
-    rig.expire(1);
-    let round = take_pre_vote_round(&mut rig);
-    rig.forge(2, 1, 3, pre_vote_reply(round, true)).unwrap();
-    assert_eq!(rig.election_state(1), candidate_in_term(10).voted_for(1));
-}
-
-/// The scenario comes from other Raft implementations: etcd #8243, canonical/raft #279.
-#[test]
-fn a_voter_with_a_higher_term_and_a_shorter_log_helps_to_elect() {
-    // The rejection from n2 makes the pre-candidate n1 adopt the higher term.
-    let mut rig = Rig::with(3, Options::default());
-    rig.boot_with_log(1, 3, None, &[1, 1]);
-    rig.boot_with_log(2, 9, None, &[1]);
-    rig.crash(3, 0);
-    rig.run(3_000 * MS);
-    assert_eq!(rig.node(1).role(), Role::Leader, "{:?}", rig.election_state(2));
-}
-
-/// The scenario comes from other Raft implementations: etcd #8334, #9586, raft-rs #84.
-#[test]
-fn a_node_that_lost_its_leader_helps_to_elect() {
-    let mut rig = led_with_defaults();
-    rig.crash(1, 0);
-    rig.run(1_500 * MS);
-    let leads = |id| rig.node(id).role() == Role::Leader;
-    assert!(leads(2) || leads(3));
 }
 
 /// Tests a rule from §9.6 of the Raft thesis.

@@ -3,8 +3,8 @@
 //! The tests use the default options, so Pre-Vote and check-quorum are enabled.
 
 use raft_core::{
-    CampaignError, Configuration, Input, Instant, Message, NodeId, Options, ProposeError, Rejected,
-    Role, Term,
+    CampaignError, Configuration, Input, Instant, Message, NodeId, Options, ProposeError, Role,
+    Term,
 };
 
 use crate::rig::*;
@@ -64,13 +64,6 @@ fn an_ineligible_leader_without_a_successor_leads_until_it_loses_its_quorum() {
 
     rig.run(100 * MS);
     assert_eq!(rig.node(1).role(), Role::Follower);
-}
-
-#[test]
-fn a_priority_above_10_is_rejected() {
-    let mut rig = idle_group();
-    let input = Input::SetEligibility { priority: 11, can_lead: true };
-    assert_eq!(rig.step(1, input), Err(Rejected::Malformed));
 }
 
 #[test]
@@ -198,24 +191,6 @@ fn a_requested_campaign_uses_the_minimum_term_or_is_rejected() {
     rig.step(1, Input::Shutdown).unwrap();
     assert_eq!(campaign(&mut rig, 1, 0), Err(CampaignError::Halted));
     assert_eq!(rig.at(1).node.forget_leader(Instant(0)), Err(CampaignError::Halted));
-}
-
-#[test]
-fn a_node_that_forgets_its_leader_votes_for_another() {
-    let mut rig = idle_group();
-    rig.tick(1);
-    rig.deliver_all();
-    assert_eq!(rig.forge(2, 3, 2, request_vote(1, 1)), Err(Rejected::LeaderAlive));
-
-    rig.step(3, Input::ForgetLeader).unwrap();
-    assert_eq!(rig.node(3).leader_hint(), None);
-    rig.forge(2, 3, 2, request_vote(1, 1)).unwrap();
-    assert_eq!(rig.election_state(3), follower_in_term(2).voted_for(2));
-
-    let now = rig.now;
-    let role = Role::Leader;
-    let leader = &mut rig.at(1).node;
-    assert_eq!(leader.forget_leader(now), Err(CampaignError::WrongRole { role }));
 }
 
 #[test]

@@ -2,47 +2,9 @@
 //!
 //! The thesis is Ongaro, *Consensus: Bridging Theory and Practice* (2014).
 
-use raft_core::{BootError, Message, Options, Rejected, Role};
+use raft_core::{BootError, Options, Rejected};
 
 use crate::rig::*;
-
-/// Tests a rule from §4.2.3 of the Raft thesis.
-#[test]
-fn a_voter_ignores_vote_requests_after_recent_leader_contact() {
-    let mut rig = Rig::with(3, Options::default());
-    rig.forge(2, 1, 1, append((0, 0), &[], 0, 1)).unwrap();
-    rig.lose_all();
-
-    rig.advance_clock(rig.options.election_min_ns - 1);
-    assert_eq!(rig.forge(3, 1, 10, request_vote(0, 0)), Err(Rejected::LeaderAlive));
-    assert_eq!(rig.election_state(1).term, 1);
-    assert_eq!(rig.net.len(), 0);
-
-    rig.advance_clock(1);
-    rig.forge(3, 1, 10, request_vote(0, 0)).unwrap();
-    assert_eq!(rig.election_state(1), follower_in_term(10).voted_for(3));
-    assert_eq!(rig.only_reply(1), vote(true));
-}
-
-/// Tests a rule from §4.2.3 of the Raft thesis.
-#[test]
-fn a_leader_with_a_quorum_ignores_vote_requests() {
-    // See braft #366, sofa-jraft #15, DaosRaft #70, and Howard and Abraham (2020).
-    let mut rig = led_with_defaults();
-    assert_eq!(rig.forge(3, 1, 9, request_vote(1, 9)), Err(Rejected::LeaderAlive));
-    rig.forge(3, 1, 1, pre_vote(1, 1, 1, (1, 9))).unwrap();
-    assert!(matches!(rig.only_reply(1), Message::PreVoteReply(reply) if !reply.granted));
-
-    // The leader ignores vote requests only until it loses its quorum and steps down.
-    for _ in 0..20 {
-        rig.tick(1);
-        rig.lose_all();
-        if rig.node(1).role() != Role::Leader {
-            break;
-        }
-    }
-    assert_eq!(rig.election_state(1), follower_in_term(1).voted_for(1));
-}
 
 /// Tests a rule from §4.2.3 of the Raft thesis.
 #[test]

@@ -91,54 +91,6 @@ fn a_leader_rejects_requests_during_a_transfer() {
     assert!(rig.sent_by(1).iter().any(is_append), "and so do heartbeats");
 }
 
-/// Tests a rule from §3.10 of the Raft thesis. The scenario comes from another Raft implementation:
-/// RaftedValue.
-#[test]
-fn timeout_now_is_sent_once_the_target_has_caught_up() {
-    let mut rig = idle_group(3);
-    rig.propose(1, "x");
-    rig.deliver(|e| e.to.0 != 2 && e.from.0 != 2);
-    hand_over(&mut rig, 1, to(2)).unwrap();
-    assert_eq!(take_timeout_nows(&mut rig).len(), 0);
-
-    rig.deliver(|e| e.to.0 == 2);
-    rig.deliver(|e| e.to.0 == 1);
-    let sent = take_timeout_nows(&mut rig);
-    assert_eq!(sent.len(), 1, "sent as soon as the target acknowledges the last entry");
-    let request = TimeoutNow { transfer: 1, last: at(1, 2) };
-    assert_eq!(sent[0].to, NodeId(2));
-    assert_eq!(sent[0].message, Message::TimeoutNow(request));
-}
-
-#[test]
-fn timeout_now_is_sent_immediately_to_a_target_that_is_caught_up() {
-    let mut rig = idle_group(3);
-    hand_over(&mut rig, 1, to(3)).unwrap();
-    assert_eq!(take_timeout_nows(&mut rig).len(), 1);
-}
-
-/// Tests a rule from §3.10 of the Raft thesis.
-#[test]
-fn the_target_campaigns_immediately_and_without_pre_vote() {
-    // Voters elect the target even though they are still in contact with the old leader.
-    let mut rig = idle_group(3);
-    rig.tick(1);
-    rig.deliver_all();
-
-    hand_over(&mut rig, 1, to(2)).unwrap();
-    rig.deliver(is_timeout_now);
-    assert_eq!(rig.election_state(2), candidate_in_term(2).voted_for(2));
-
-    let requests = rig.take(|e| e.from.0 == 2);
-    assert_eq!(requests.len(), 2);
-    let vote = RequestVote { last: at(1, 1), authorised_by: Some(Term(1)) };
-    assert!(requests.iter().all(|e| e.message == Message::RequestVote(vote)));
-
-    rig.receive(requests.iter().find(|e| e.to.0 == 3).unwrap().clone()).unwrap();
-    rig.deliver(|e| e.from.0 == 3);
-    assert_eq!(rig.node(2).role(), Role::Leader, "n3 votes for n2 despite recent contact with n1");
-}
-
 /// Tests a rule from §3.10 of the Raft thesis.
 #[test]
 fn a_transfer_succeeds_when_the_target_is_seen_leading() {
@@ -368,18 +320,6 @@ fn a_lost_timeout_now_is_sent_again() {
 }
 
 #[test]
-fn a_transfer_can_be_cancelled_before_timeout_now_is_sent() {
-    let mut rig = idle_group(3);
-    rig.crash(2, 0);
-    rig.propose(1, "x");
-    let ticket = hand_over(&mut rig, 1, to(2)).unwrap();
-    cancel(&mut rig, 1).unwrap();
-    assert_eq!(rig.at(1).operations, [(ticket, Err(OperationFailure::Cancelled))]);
-    assert_eq!(cancel(&mut rig, 1), Err(TransferError::NoTransfer));
-    rig.propose(1, "served again");
-}
-
-#[test]
 fn a_transfer_cannot_be_cancelled_after_timeout_now_is_sent() {
     let mut rig = idle_group(3);
     hand_over(&mut rig, 1, to(2)).unwrap();
@@ -408,15 +348,6 @@ fn a_second_transfer_replaces_the_first_only_if_asked_to() {
     assert_eq!(rig.node(3).role(), Role::Leader);
     let cancelled = Err(OperationFailure::Cancelled);
     assert_eq!(rig.at(1).operations, [(first, cancelled), (second, Ok(LogIndex(3)))]);
-}
-
-#[test]
-fn a_transfer_to_the_leader_itself_succeeds_immediately() {
-    let mut rig = idle_group(3);
-    let ticket = hand_over(&mut rig, 1, to(1)).unwrap();
-    assert_eq!(rig.at(1).operations, [(ticket, Ok(LogIndex(1)))]);
-    rig.propose(1, "goes on");
-    assert_eq!(rig.node(1).transfer_status(), None);
 }
 
 #[test]

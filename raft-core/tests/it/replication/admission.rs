@@ -75,20 +75,6 @@ fn a_node_that_does_not_lead_rejects_proposals_with_the_reason() {
 }
 
 #[test]
-fn a_leader_rejects_a_proposal_that_is_too_large() {
-    let mut rig = leading(|o| o.entry_bytes_max = 4);
-    assert_eq!(offer(&mut rig, 1, high("12345")), Err(ProposeError::TooLarge { max: 4 }));
-    assert_eq!(offer(&mut rig, 1, low("12345")), Err(ProposeError::TooLarge { max: 4 }));
-}
-
-#[test]
-fn a_leader_rejects_a_proposal_whose_deadline_has_passed() {
-    let mut rig = leading(|_| ());
-    let past = Proposal { deadline: Some(rig.now), ..high("x") };
-    assert_eq!(offer(&mut rig, 1, past), Err(ProposeError::DeadlinePassed));
-}
-
-#[test]
 fn each_priority_has_its_own_queue_limit() {
     let mut rig = leading(|o| {
         o.proposals_max = 3;

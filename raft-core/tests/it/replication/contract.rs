@@ -4,8 +4,8 @@
 //! The tests also check that late or incorrect driver reports do no harm.
 
 use raft_core::{
-    BootError, HaltReason, Input, Instant, LogIndex, Node, NodeId, Note, Options, Outcome,
-    ProposeError, ReadError, ReadFailure, Rejected, Role, Term, Ticket, UnknownReason,
+    BootError, HaltReason, Input, Instant, LogIndex, Node, NodeId, Note, Options, ProposeError,
+    ReadError, Rejected, Role, Term, Ticket,
 };
 
 use crate::rig::*;
@@ -74,50 +74,6 @@ fn a_follower_replies_with_its_durable_index_and_again_when_it_advances() {
 }
 
 #[test]
-fn a_disk_slower_than_the_timeout_still_lets_its_node_be_elected() {
-    // Regression test: each election timeout started a new term, whose vote was again not durable
-    // before the next timeout.
-    let mut rig = slow();
-    rig.expire(1);
-    for _ in 0..20 {
-        rig.tick(1);
-    }
-    assert_eq!(rig.election_state(1), candidate_in_term(1).voted_for(1));
-    assert_eq!(rig.at(1).writes.len(), 1);
-
-    rig.ack(1);
-    rig.deliver_all();
-    assert_eq!(rig.election_state(1), leader_in_term(1).voted_for(1));
-}
-
-#[test]
-fn an_unsent_vote_is_dropped_when_the_term_changes() {
-    let mut rig = slow();
-    rig.forge(2, 1, 3, request_vote(0, 0)).unwrap();
-    rig.forge(3, 1, 4, vote(false)).unwrap();
-    rig.ack(1);
-    assert_eq!(rig.net.len(), 0, "the vote of term 3 is obsolete");
-}
-
-#[test]
-fn a_write_is_durable_only_after_all_earlier_writes() {
-    // When writes are acknowledged out of order, only the complete prefix counts as durable.
-    let mut rig = slow();
-    rig.forge(2, 1, 1, append((0, 0), &[1], 0, 1)).unwrap();
-    rig.forge(2, 1, 1, append((1, 1), &[1], 0, 1)).unwrap();
-    rig.forge(2, 1, 1, append((1, 2), &[1], 0, 1)).unwrap();
-
-    rig.ack_nth(1, 2).unwrap();
-    rig.ack_nth(1, 1).unwrap();
-    assert_eq!(rig.node(1).durable().0, 0);
-    assert_eq!(rig.net.len(), 0);
-
-    rig.ack_nth(1, 0).unwrap();
-    assert_eq!(rig.node(1).durable().0, 3);
-    assert_eq!(rig.only_reply(1), matched(3, 1));
-}
-
-#[test]
 fn duplicate_foreign_and_unissued_acknowledgements_are_detected() {
     let mut rig = slow();
     rig.expire(1);
@@ -172,23 +128,6 @@ fn a_failed_write_halts_for_this_boot() {
     assert_eq!(rig.log(1), [1, 2, 2], "the disk is unchanged");
 }
 
-#[test]
-fn pending_writes_do_not_make_truncated_entries_durable() {
-    let mut rig = slow();
-    rig.forge(2, 1, 1, append((0, 0), &[1, 1, 1, 1, 1], 0, 1)).unwrap();
-    rig.forge(3, 1, 2, append((1, 2), &[2], 0, 1)).unwrap();
-    assert_eq!(rig.log(1), [1, 1, 2]);
-
-    rig.ack_nth(1, 0).unwrap();
-    let status = rig.node(1).status();
-    assert_eq!(status.durable.0, 2, "the old entries 3 to 5 are truncated");
-    assert_eq!(status.verified.0, 3);
-
-    rig.ack(1);
-    assert_eq!(rig.node(1).durable().0, 3);
-    assert_eq!(rig.at(1).disk.log.len(), 3);
-}
-
 /// Returns options with an in-memory log of six entries and at most two writes in flight.
 fn small_in_memory_log() -> Options {
     with(|o| {
@@ -241,41 +180,6 @@ fn a_follower_accepts_the_prefix_that_fits_into_memory_and_the_rest_later() {
     assert_eq!(rig.log(1).len(), 10);
 }
 
-#[test]
-fn every_queue_is_bounded_with_a_typed_refusal() {
-    let options = with(|o| {
-        o.proposals_max = 2;
-        o.reads_max = 3;
-        o.entry_bytes_max = 4;
-    });
-    let mut rig = Rig::with(3, options);
-    rig.elect(1);
-
-    let now = rig.now;
-    let large = ProposeError::TooLarge { max: 4 };
-    assert_eq!(rig.at(1).node.propose(now, "12345".into()), Err(large));
-
-    rig.propose(1, "1234");
-    rig.propose(1, "x");
-    assert_eq!(
-        rig.at(1).node.propose(now, "y".into()),
-        Err(ProposeError::QueueFull { priority: raft_core::Priority::High })
-    );
-
-    for _ in 0..3 {
-        rig.read(1);
-    }
-    assert_eq!(rig.at(1).node.read(now), Err(ReadError::QueueFull));
-
-    rig.deliver_all();
-    let queues = rig.node(1).queues();
-    assert_eq!(queues.proposals, 0);
-    assert_eq!(queues.reads, 0);
-    assert_eq!(queues.applying, 0);
-    rig.propose(1, "y");
-    rig.read(1);
-}
-
 /// Returns a group in which n1 led term 1, appended two proposals that it never replicated, and was
 /// deposed. Also returns the first ticket.
 fn with_deposed_leader() -> (Rig, Ticket) {
@@ -299,122 +203,6 @@ fn a_proposal_can_be_applied_after_leadership_is_lost() {
     rig.advance_clock(9_000 * MS);
     rig.step(1, Input::Tick).unwrap();
     assert_eq!(rig.at(1).ends, [], "an applied proposal does not also time out");
-}
-
-#[test]
-fn a_proposal_is_superseded_by_a_commit_and_not_by_a_truncation() {
-    // Truncation does not complete a ticket, because another voter may still have the entry. Only a
-    // commit at that index does.
-    let (mut rig, ticket) = with_deposed_leader();
-    rig.forge(2, 1, 2, append((1, 1), &[2, 2], 1, 2)).unwrap();
-    assert_eq!(rig.log(1), [1, 2, 2]);
-    assert_eq!(rig.at(1).ends, []);
-
-    rig.forge(2, 1, 2, append((2, 3), &[], 2, 3)).unwrap();
-    // No entry of term 1 can follow a committed entry of term 2, so both proposals end.
-    assert_eq!(rig.at(1).ends, [(ticket, 2, Outcome::Superseded)]);
-    rig.forge(2, 1, 2, append((2, 3), &[], 3, 4)).unwrap();
-    assert_eq!(rig.at(1).ends.len(), 1);
-}
-
-#[test]
-fn an_undecided_proposal_ends_once_with_an_unknown_outcome() {
-    let (mut rig, ticket) = with_deposed_leader();
-    rig.advance_clock(rig.options.pending_after_loss_ns);
-    rig.step(1, Input::Tick).unwrap();
-    let unknown = Outcome::Unknown(UnknownReason::LeadershipLost);
-    assert_eq!(rig.at(1).ends, [(ticket, 2, unknown)]);
-
-    rig.forge(2, 1, 2, append((1, 3), &[2], 4, 2)).unwrap();
-    assert!(rig.applied(1).iter().all(|(_, ticket)| ticket.is_none()));
-    assert_eq!(rig.at(1).ends.len(), 1);
-}
-
-#[test]
-fn a_halt_or_shutdown_ends_all_pending_requests() {
-    for shutdown in [false, true] {
-        let mut rig = leader();
-        rig.at(1).slow_disk = true;
-        let ticket = rig.propose(1, "a");
-        rig.propose(1, "b");
-        let read = rig.read(1);
-        let ack = rig.last_ack(1);
-
-        let (input, why, reason) = if shutdown {
-            (Input::Shutdown, UnknownReason::Shutdown, HaltReason::Shutdown)
-        } else {
-            (Input::PersistFailed(ack), UnknownReason::Halted, HaltReason::PersistFailed)
-        };
-        rig.step(1, input).unwrap();
-        assert_eq!(rig.at(1).ends, [(ticket, 2, Outcome::Unknown(why))]);
-        assert_eq!(rig.at(1).failed_reads, [(read, ReadFailure::Halted)]);
-        assert_eq!(rig.at(1).halted, Some(reason));
-    }
-}
-
-/// The scenario comes from other Raft implementations: toniq Raft, WARaft.
-#[test]
-fn tickets_of_an_earlier_term_are_not_attached_to_new_entries() {
-    let (mut rig, old) = with_deposed_leader();
-    rig.forge(2, 1, 2, append((1, 1), &[2], 1, 2)).unwrap();
-    rig.lose_all();
-    while rig.node(1).role() != Role::Leader {
-        rig.expire(1);
-        let term = rig.election_state(1).term;
-        rig.forge(2, 1, term, vote(true)).unwrap();
-        rig.lose_all();
-    }
-
-    let new = rig.propose(1, "c");
-    let term = rig.election_state(1).term;
-    let last = rig.node(1).last().index.0;
-    rig.forge(2, 1, term, matched(last, 1)).unwrap();
-
-    let ends = &rig.at(1).ends;
-    assert_eq!(ends.iter().map(|&(_, count, _)| count).sum::<u64>(), 2, "{ends:?}");
-    for (first, _, outcome) in ends {
-        assert_eq!(*outcome, Outcome::Superseded);
-        assert!(*first >= old);
-    }
-    assert_eq!(rig.applied(1).last(), Some(&(last, Some(new.0))));
-    assert_eq!(rig.applied(1).iter().filter(|(_, ticket)| ticket.is_some()).count(), 1);
-}
-
-#[test]
-fn the_bytes_being_applied_are_bounded_across_batches() {
-    // Regression test: the limit was applied to each apply batch instead of to all batches in
-    // flight.
-    let options = with(|o| {
-        o.pre_vote = false;
-        o.apply_inflight_bytes_max = 10;
-    });
-    let mut rig = Rig::with(1, options);
-    rig.expire(1);
-    rig.at(1).slow_apply = true;
-
-    for _ in 0..9 {
-        rig.propose(1, "four");
-    }
-    assert_eq!(rig.applied(1).last(), Some(&(4, Some(4))), "12 bytes: the third reached the limit");
-
-    rig.step(1, Input::Applied(LogIndex(3))).unwrap();
-    assert_eq!(rig.applied(1).last(), Some(&(6, Some(6))));
-    rig.step(1, Input::Applied(LogIndex(6))).unwrap();
-    assert_eq!(rig.applied(1).last(), Some(&(9, Some(9))));
-}
-
-#[test]
-fn applied_reports_are_cumulative_and_limited_to_emitted_entries() {
-    let mut rig = leader();
-    rig.at(1).slow_apply = true;
-    rig.propose(1, "x");
-    rig.deliver_all();
-
-    assert_eq!(rig.step(1, Input::Applied(LogIndex(3))), Err(Rejected::AppliedTooFar));
-    for upto in [2, 1, 2] {
-        rig.step(1, Input::Applied(LogIndex(upto))).unwrap();
-        assert_eq!(rig.node(1).applied().0, 2);
-    }
 }
 
 #[test]

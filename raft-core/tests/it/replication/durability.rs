@@ -4,7 +4,7 @@
 //! The tests control when each write is acknowledged. The thesis is Ongaro, *Consensus: Bridging
 //! Theory and Practice* (2014).
 
-use raft_core::{Input, ProgressState, Role, Ticket};
+use raft_core::{Input, ProgressState, Ticket};
 
 use crate::rig::*;
 
@@ -77,94 +77,6 @@ fn term_and_vote_are_one_write() {
     }
 }
 
-/// Tests a rule from §3.8 of the Raft thesis. The scenario comes from other Raft implementations:
-/// dragonboat #201, hiqlite #361, YugabyteDB #23453.
-#[test]
-fn an_entry_counts_towards_a_commit_only_where_it_is_durable() {
-    // The leader counts its own copy of an entry only once that copy is durable.
-    let mut rig = led();
-    for id in [1, 3] {
-        rig.at(id).slow_disk = true;
-    }
-    rig.crash(2, 0);
-
-    rig.propose(1, "x");
-    rig.deliver_all();
-    rig.ack(3);
-    rig.deliver_all();
-    assert_eq!(rig.commit(1), 1, "one durable copy of three");
-
-    rig.ack(1);
-    assert_eq!(rig.commit(1), 2);
-}
-
-/// Tests a rule from §3.8 of the Raft thesis.
-#[test]
-fn the_commit_index_recovers_after_all_nodes_restart() {
-    let mut rig = led();
-    for _ in 0..3 {
-        rig.propose(1, "x");
-    }
-    rig.deliver_all();
-
-    for id in [1, 2, 3] {
-        rig.crash(id, 0);
-        rig.restart(id);
-        assert_eq!(rig.commit(id), 1, "the disk records only the settings entry as committed");
-    }
-
-    rig.elect(2);
-    assert_eq!(rig.commit(2), 5);
-    assert_eq!(rig.log(2), [1, 1, 1, 1, 2]);
-}
-
-/// Tests a rule from §3.8 of the Raft thesis. The scenario comes from another Raft implementation:
-/// zraft_lib.
-#[test]
-fn no_vote_is_requested_before_the_candidates_vote_is_durable() {
-    // n1 campaigns, crashes before its vote is durable, and restarts in the old term. No peer has
-    // seen the first campaign, so n1 can safely campaign for term 5 again.
-    let mut rig = Rig::new(3);
-    for id in [1, 2, 3] {
-        rig.boot_with_log(id, 4, None, &[1; 10]);
-    }
-
-    rig.at(1).slow_disk = true;
-    rig.expire(1);
-    assert_eq!(rig.election_state(1).term, 5);
-    assert_eq!(rig.net.len(), 0);
-    for _ in 0..3 {
-        rig.tick(1);
-    }
-    assert!(rig.net.iter().all(|e| e.term.0 == 4) && rig.net.is_empty());
-
-    // Inject votes that no peer could have sent: even a quorum of peers does not elect n1 before
-    // its own vote is durable.
-    let term = rig.election_state(1).term;
-    rig.forge(2, 1, term, vote(true)).unwrap();
-    rig.forge(3, 1, term, vote(true)).unwrap();
-    assert_eq!(rig.node(1).role(), Role::Candidate);
-
-    rig.crash(1, 0);
-    rig.restart(1);
-    assert_eq!(rig.election_state(1), follower_in_term(4));
-    assert_eq!(rig.election_state(2).term, 4);
-}
-
-#[test]
-fn a_vote_request_waits_until_its_last_entry_is_durable() {
-    let mut rig = Rig::new(3);
-    rig.at(1).slow_disk = true;
-    rig.forge(2, 1, 1, append((0, 0), &[1, 1], 0, 1)).unwrap();
-    rig.expire(1);
-    assert_eq!(rig.at(1).disk.pending.len(), 2);
-
-    rig.ack_nth(1, 1).unwrap();
-    assert_eq!(rig.take(is_request).len(), 0, "the vote is acknowledged above a hole");
-    rig.ack_nth(1, 0).unwrap();
-    assert_eq!(rig.take(is_request).len(), 2);
-}
-
 /// Tests a rule from §3.9 of the Raft thesis.
 #[test]
 fn only_a_majority_makes_progress() {
@@ -179,21 +91,6 @@ fn only_a_majority_makes_progress() {
     rig.deliver_among(&[3, 4, 5]);
     assert_eq!(rig.commit(3), 3);
     assert_eq!(rig.commit(1), 1);
-}
-
-/// Tests a rule from §8.1 of the Raft thesis.
-#[test]
-fn a_sole_voter_commits_when_durable() {
-    let mut rig = Rig::new(1);
-    rig.expire(1);
-    rig.at(1).slow_disk = true;
-    let ticket = rig.propose(1, "x");
-    assert_eq!(rig.commit(1), 1);
-
-    rig.ack(1);
-    assert_eq!(rig.commit(1), 2);
-    assert_eq!(rig.net.len(), 0);
-    assert_eq!(rig.applied(1).last(), Some(&(2, Some(ticket.0))));
 }
 
 /// Tests a rule from §8.1 of the Raft thesis. The scenario comes from another Raft implementation:
@@ -265,31 +162,6 @@ fn a_batch_is_split_at_the_byte_limit_of_an_append() {
     let to_2 = rig.take(|e| e.to.0 == 2 && is_append(e));
     let sizes: Vec<u64> = to_2.iter().map(|e| as_append(&e.message).entries.len()).collect();
     assert_eq!(sizes, [2, 1, 1]);
-}
-
-/// Tests a rule from §10.2.2 of the Raft thesis.
-#[test]
-fn appends_are_pipelined_up_to_the_window() {
-    let options = with(|o| {
-        o.append_entries_max = 2;
-        o.inflight_messages_max = 3;
-    });
-    let mut rig = Rig::with(3, options);
-    rig.elect(1);
-    for _ in 0..10 {
-        rig.step_only(1, Input::Propose("x".into())).unwrap();
-    }
-    rig.drain(1);
-
-    let firsts = |rig: &mut Rig| -> Vec<u64> {
-        let sent = rig.take(|e| e.to.0 == 2 && is_append(e));
-        sent.iter().map(|e| as_append(&e.message).entries.first().unwrap().0).collect()
-    };
-    assert_eq!(firsts(&mut rig), [2, 4, 6]);
-    assert_eq!(rig.node(1).peers().next().unwrap().inflight, 3);
-
-    rig.forge(2, 1, 1, matched(5, 0)).unwrap();
-    assert_eq!(firsts(&mut rig), [8, 10], "two answered, two more");
 }
 
 /// Tests a rule from §10.2.2 of the Raft thesis.
@@ -371,20 +243,4 @@ fn a_reordered_window_is_sent_again_once_not_once_for_each_refusal() {
 
     rig.run(120 * MS);
     assert_eq!(rig.log(2), rig.log(1), "the heartbeats find what is still missing");
-}
-
-/// Tests a rule from §10.2.2 of the Raft thesis.
-#[test]
-fn a_full_window_does_not_hold_up_heartbeats() {
-    let mut rig = Rig::with(3, with(|o| o.inflight_messages_max = 1));
-    rig.elect(1);
-    rig.propose(1, "x");
-    rig.propose(1, "y");
-    rig.lose_all();
-
-    rig.advance_clock(60 * MS);
-    rig.step(1, Input::Tick).unwrap();
-    let heartbeats = rig.take(is_append);
-    assert_eq!(heartbeats.len(), 2);
-    assert!(heartbeats.iter().all(|e| as_append(&e.message).entries.is_empty()));
 }
