@@ -12,7 +12,10 @@ use raft_core::{
 };
 
 use crate::{
-    driver::world::{World, tear},
+    driver::{
+        host::{Host, save},
+        world::{World, tear},
+    },
     rig::with,
     wire::format::checksum,
 };
@@ -206,97 +209,27 @@ fn corrupt_bytes(seeds: u64, stride: usize) -> u32 {
     detected
 }
 
-/// A single-node group together with its journal and the bytes of its journal file.
-struct Solo {
-    journal: Journal,
-    node: Node,
-    now: Instant,
-    file: Vec<u8>,
+/// Returns a single-node group that compacts its entire log at every snapshot.
+fn new_solo() -> Host {
+    solo_on(new_journal(1), 0)
 }
 
-impl Solo {
-    /// Creates a group that compacts its entire log at every snapshot.
-    fn new() -> Self {
-        Self::keeping(0)
-    }
-
-    /// Creates a group that retains `entries` log entries before each snapshot.
-    fn keeping(entries: u64) -> Self {
-        Self::on(new_journal(1), entries)
-    }
-
-    fn on(mut journal: Journal, keep: u64) -> Self {
-        let mut file = Vec::new();
-        assert_eq!(journal.boot(), Err(DriverError::BootNotDurable));
-        save(&mut journal, &mut file);
-
-        let options = with(|o| {
-            o.snapshot_keep_entries = keep;
-            o.entry_bytes_max = 4 << 20;
-        });
-        let node = Node::boot(options, journal.boot().unwrap(), Instant(0)).unwrap();
-        assert_eq!(journal.boot(), Err(DriverError::BootedAlready));
-
-        let mut solo = Self { journal, node, now: Instant(0), file };
-        solo.now = solo.node.deadline().unwrap();
-        solo.node.step(solo.now, Input::Tick).unwrap();
-        solo.settle();
-        solo
-    }
-
-    /// Executes the node's outputs without flushing the journal to the file.
-    fn drain(&mut self) {
-        while let Some(output) = self.node.poll() {
-            match output {
-                Output::Persist(write) => self.journal.write(&write).unwrap(),
-                Output::Apply(apply) => {
-                    self.node.step(self.now, Input::Applied(apply.last())).unwrap();
-                }
-                Output::TakeSnapshot { id, meta } => {
-                    let taken = SnapshotTaken::of(id, b"data");
-                    let stage = self.journal.new_stage().unwrap();
-                    self.journal.snapshot_taken(stage, *meta, taken).unwrap();
-                }
-                Output::CompactTo(index) => self.journal.compact_to(index).unwrap(),
-                Output::ReadEntries(request) => {
-                    self.node.step(self.now, self.journal.answer(&request)).unwrap();
-                }
-                _ => {}
-            }
-        }
-    }
-
-    /// Executes the node's outputs and flushes the journal until nothing is left to write.
-    fn settle(&mut self) {
-        loop {
-            self.drain();
-            let reports = save(&mut self.journal, &mut self.file);
-            if reports.is_empty() {
-                return;
-            }
-            for report in reports {
-                self.node.step(self.now, report).unwrap();
-            }
-        }
-    }
-
-    fn propose(&mut self, payload: Vec<u8>) {
-        self.node.propose(self.now, payload.into()).unwrap();
-    }
+/// Returns the leader of a single-node group that retains `keep` log entries before each snapshot.
+fn solo_on(journal: Journal, keep: u64) -> Host {
+    let options = with(|o| {
+        o.snapshot_keep_entries = keep;
+        o.entry_bytes_max = 4 << 20;
+    });
+    let mut solo = Host::start(journal, options, Instant(0));
+    solo.now = solo.node.deadline().unwrap();
+    solo.node.step(solo.now, Input::Tick).unwrap();
+    solo.settle();
+    solo
 }
 
 fn new_journal(secret: u64) -> Journal {
     let hard = HardState::new(ClusterId(7), GroupId(1), NodeId(1), Incarnation(1));
     Journal::new(hard, Configuration::new([NodeId(1)]).unwrap(), secret)
-}
-
-fn save(journal: &mut Journal, file: &mut Vec<u8>) -> Vec<Input> {
-    let Some(batch) = journal.next_batch() else { return Vec::new() };
-    if batch.is_new_file() {
-        file.clear();
-    }
-    file.extend(batch.pieces().flatten());
-    journal.synced(batch).unwrap()
 }
 
 /// Returns a payload of `len` non-zero bytes.
@@ -309,7 +242,7 @@ fn noise(len: usize) -> Vec<u8> {
 #[test]
 fn a_lost_sector_in_the_middle_is_reported_as_corruption() {
     for size in [20, 300, 900] {
-        let mut solo = Solo::new();
+        let mut solo = new_solo();
         let mut last = 0;
         while solo.file.len() < 12_000 {
             last = solo.file.len();
@@ -341,7 +274,7 @@ fn record(tag: u8, format: u8, body: &[u8]) -> Vec<u8> {
 
 #[test]
 fn records_of_a_later_release_are_reported_as_unreadable() {
-    let solo = Solo::new();
+    let solo = new_solo();
     let at = solo.file.len() as u64;
     let open = |more: &[u8]| Journal::open(&[&solo.file[..], more].concat()).unwrap_err();
     for (tag, format, why) in [
@@ -360,7 +293,7 @@ fn records_of_a_later_release_are_reported_as_unreadable() {
 
 #[test]
 fn records_that_are_out_of_order_are_rejected() {
-    let mut solo = Solo::new();
+    let mut solo = new_solo();
     let before = solo.file.len();
     solo.propose(noise(9));
     solo.settle();
@@ -378,13 +311,13 @@ fn records_that_are_out_of_order_are_rejected() {
 /// Recovery must not mistake them for real records.
 #[test]
 fn a_payload_that_looks_like_a_journal_does_not_pass_for_one() {
-    let mut other = Solo::new();
+    let mut other = new_solo();
     for _ in 0..20 {
         other.propose(noise(30));
         other.settle();
     }
 
-    let mut solo = Solo::new();
+    let mut solo = new_solo();
     let before = solo.file.clone();
     solo.propose([noise(300), other.file].concat());
     solo.settle();
@@ -399,14 +332,14 @@ fn a_payload_that_looks_like_a_journal_does_not_pass_for_one() {
 /// write's first sector. The embedded records must not count as proof that the write was durable.
 #[test]
 fn a_journal_in_a_payload_does_not_prove_that_a_write_was_durable() {
-    let mut other = Solo::on(new_journal(2), 0);
+    let mut other = solo_on(new_journal(2), 0);
     for _ in 0..100 {
         other.propose(noise(1));
         other.settle();
     }
 
     for pad in 0..8 {
-        let mut solo = Solo::new();
+        let mut solo = new_solo();
         solo.propose(noise(9));
         solo.settle();
         let before = solo.file.len();
@@ -426,7 +359,7 @@ fn a_journal_in_a_payload_does_not_prove_that_a_write_was_durable() {
 fn a_payload_of_frames_does_not_end_the_search_for_damage() {
     let frame = [700_000_u32.to_le_bytes(), (!700_000_u32).to_le_bytes()].concat();
     for pad in 0..8 {
-        let mut solo = Solo::new();
+        let mut solo = new_solo();
         let before = solo.file.len();
         // Write two records in one batch. A later record then proves that they were durable.
         solo.propose(vec![0; 700_000]);
@@ -451,7 +384,7 @@ fn a_payload_of_frames_does_not_end_the_search_for_damage() {
 /// new journal must reject the batch.
 #[test]
 fn a_batch_of_an_earlier_journal_is_refused() {
-    let file = Solo::new().file;
+    let file = new_solo().file;
     let late = Journal::open(&file).unwrap().next_batch().unwrap();
     let mut journal = Journal::open(&file).unwrap();
     let own = journal.next_batch().unwrap();
@@ -464,7 +397,7 @@ fn a_batch_of_an_earlier_journal_is_refused() {
 /// digest, which is non-zero for empty input.
 #[test]
 fn an_empty_snapshot_is_valid_with_either_digest_of_empty_data() {
-    let mut solo = Solo::new();
+    let mut solo = new_solo();
     solo.node.take_snapshot(solo.now).unwrap();
     while let Some(output) = solo.node.poll() {
         let Output::TakeSnapshot { id, meta } = output else { continue };
@@ -490,7 +423,7 @@ fn an_empty_snapshot_is_valid_with_either_digest_of_empty_data() {
 /// missing.
 #[test]
 fn a_write_of_many_records_is_atomic() {
-    let mut solo = Solo::new();
+    let mut solo = new_solo();
     let before = solo.file.len();
     let last = solo.journal.log().last();
     for size in [700_000, 700_000, 3_000_000, 5, 900_000] {
@@ -517,7 +450,7 @@ fn a_write_of_many_records_is_atomic() {
 /// only when that batch is durable.
 #[test]
 fn nothing_is_acknowledged_before_its_batch_is_durable() {
-    let mut solo = Solo::new();
+    let mut solo = new_solo();
     solo.propose(noise(5));
     solo.drain();
     let first = solo.journal.next_batch().unwrap();
@@ -545,7 +478,7 @@ fn nothing_is_acknowledged_before_its_batch_is_durable() {
 
 #[test]
 fn a_file_is_rewritten_when_most_of_it_is_obsolete() {
-    let mut solo = Solo::new();
+    let mut solo = new_solo();
     let mut longest = 0;
     for round in 0..40 {
         solo.propose(noise(10_000));
@@ -568,7 +501,7 @@ fn a_file_is_rewritten_when_most_of_it_is_obsolete() {
 /// continues from it.
 #[test]
 fn a_corrupt_snapshot_falls_back_to_the_previous_one() {
-    let mut solo = Solo::keeping(1_000);
+    let mut solo = solo_on(new_journal(1), 1_000);
     assert_eq!(solo.journal.snapshot(), None);
     for payload in [5, 6] {
         solo.propose(noise(payload));
@@ -595,13 +528,13 @@ fn a_corrupt_snapshot_falls_back_to_the_previous_one() {
 
     journal.snapshot_is_damaged().unwrap();
     assert_eq!(journal.snapshot(), None, "the log begins at 1");
-    let reopened = Solo::on(journal, 0);
+    let reopened = solo_on(journal, 0);
     assert!(reopened.node.applied() >= newest.meta.index());
 }
 
 #[test]
 fn a_corrupt_snapshot_has_no_fallback_after_the_log_is_compacted() {
-    let mut solo = Solo::new();
+    let mut solo = new_solo();
     solo.propose(noise(200_000));
     solo.settle();
     solo.node.take_snapshot(solo.now).unwrap();
@@ -648,7 +581,7 @@ fn stage_ids_are_unique_across_boots() {
 
 #[test]
 fn the_file_of_a_resumed_transfer_is_not_garbage() {
-    let mut journal = Journal::open(&Solo::new().file).unwrap();
+    let mut journal = Journal::open(&new_solo().file).unwrap();
     let part = StageId(7);
     journal.found("snapshot-7");
     journal.found("snapshot-8");
@@ -665,7 +598,7 @@ fn the_file_of_a_resumed_transfer_is_not_garbage() {
 /// snapshot must use a new file name, because the orphaned file may be deleted at any time.
 #[test]
 fn a_snapshot_taken_again_after_a_crash_is_another_file() {
-    let mut solo = Solo::new();
+    let mut solo = new_solo();
     let before = solo.file.clone();
     solo.node.take_snapshot(solo.now).unwrap();
     solo.settle();
@@ -673,7 +606,7 @@ fn a_snapshot_taken_again_after_a_crash_is_another_file() {
 
     let mut journal = Journal::open(&before).unwrap();
     journal.found(&orphan.to_string());
-    let mut solo = Solo::on(journal, 0);
+    let mut solo = solo_on(journal, 0);
     solo.node.take_snapshot(solo.now).unwrap();
     solo.settle();
     assert_eq!(solo.journal.take_garbage(), [orphan]);
@@ -688,7 +621,7 @@ fn a_snapshot_taken_again_after_a_crash_is_another_file() {
 /// group's data.
 #[test]
 fn a_copy_is_forked_into_a_group_of_one() {
-    let mut solo = Solo::new();
+    let mut solo = new_solo();
     for size in [5, 6, 7] {
         solo.propose(noise(size));
         solo.settle();
@@ -707,7 +640,7 @@ fn a_copy_is_forked_into_a_group_of_one() {
     let refused = copy.clone().fork(&Options::default(), same);
     assert_eq!(refused, Err(ForkError::Incarnation));
 
-    let forked = Solo::on(copy.fork(&Options::default(), to).unwrap(), 0);
+    let forked = solo_on(copy.fork(&Options::default(), to).unwrap(), 0);
     let after = Journal::open(&forked.file).unwrap().log().inspect().unwrap();
     assert_eq!(after.node, to.node);
     assert_eq!(after.group, to.group);

@@ -6,18 +6,19 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
 };
 
-use bytes::Bytes;
 use raft_core::{
-    BootId, Configuration, Input, Instant, NodeId, Options, Output, ProposeError, Role,
-    driver::MemoryLog,
+    Input, Options, Outcome, ProposeError, ReadFailure, Role, Ticket, UnknownReason,
     rsm::{
-        Applying, Codec, Event, Machine, Plain, Reader, Replica, SessionId, Stop, WatchId, Write,
-        WriteError,
+        Applying, Codec, Machine, Plain, Reader, Replica, Response, SessionId, Stop, WatchId,
+        Write, WriteError,
     },
     wire::CursorError,
 };
 
-use crate::rig::{SECOND, hard_state, with};
+use crate::{
+    rig::{SECOND, with},
+    rsm::world::{Disk, Ended, World},
+};
 
 /// The command or query on which the state machine panics.
 const POISON: u64 = 13;
@@ -112,76 +113,63 @@ impl Codec for PanickingMachine {
     }
 }
 
-/// A driver for a single-node group that catches panics from the state machine.
+/// A single-node group whose driver catches the panics of the state machine.
 struct SingleNode {
-    replica: Replica<Plain<PanickingMachine>>,
-    log: MemoryLog,
-    /// The data of the newest snapshot.
-    image: Option<Bytes>,
-    boots: u64,
-    now: Instant,
-    options: Options,
-    /// The events that the replica has emitted, except storage requests and halts.
-    events: Vec<String>,
-    saved: u32,
+    world: World<Plain<PanickingMachine>>,
+    caught: u32,
 }
 
 impl SingleNode {
     /// Creates the group and runs it until its node is leader.
     fn new(options: Options) -> Self {
-        let voters = Configuration::new([NodeId(1)]).unwrap();
-        let mut log = MemoryLog::new(hard_state(1), voters);
-        let replica = Self::boot(&options, &mut log, None, 1, Instant(0));
-        let mut driver = Self {
-            replica,
-            log,
-            image: None,
-            boots: 1,
-            now: Instant(0),
-            options,
-            events: Vec::new(),
-            saved: 0,
-        };
+        let world = World::new(1, options, || Plain(PanickingMachine::default()));
+        let mut driver = Self { world, caught: 0 };
         driver.run_until_leader();
         driver
     }
 
-    fn boot(
-        options: &Options,
-        log: &mut MemoryLog,
-        image: Option<Bytes>,
-        boots: u64,
-        now: Instant,
-    ) -> Replica<Plain<PanickingMachine>> {
-        let boot = log.boot(BootId(boots), boots);
-        Replica::boot(options.clone(), boot, Plain(PanickingMachine::default()), image, now)
-            .unwrap()
-    }
-
-    fn restart(&mut self) {
-        self.boots += 1;
-        let image = self.image.clone();
-        self.replica = Self::boot(&self.options, &mut self.log, image, self.boots, self.now);
-    }
-
     fn run_until_leader(&mut self) {
-        while self.replica.node().role() != Role::Leader || self.replica.applied().0 == 0 {
+        while self.replica().node().role() != Role::Leader || self.replica().applied().0 == 0 {
             self.turn();
         }
     }
 
-    fn machine(&self) -> &PanickingMachine {
-        &self.replica.machine().0
+    fn replica(&mut self) -> &mut Replica<Plain<PanickingMachine>> {
+        &mut self.world.hosts[0].replica
     }
 
-    fn write(&mut self, write: &Write<u64>) {
-        self.replica.write(self.now, write).unwrap();
+    fn machine(&self) -> &PanickingMachine {
+        &self.world.hosts[0].replica.machine().0
+    }
+
+    fn disk(&self) -> &Disk {
+        &self.world.hosts[0].disk
+    }
+
+    /// Submits `write` without polling the replica.
+    fn submit(&mut self, write: &Write<u64>) -> Result<Ticket, WriteError> {
+        let now = self.world.now;
+        self.replica().write(now, write)
+    }
+
+    fn write(&mut self, write: &Write<u64>) -> Ticket {
+        let ticket = self.submit(write).unwrap();
         self.drain();
+        ticket
+    }
+
+    /// Returns the response to the write `ticket` of this boot.
+    #[track_caller]
+    fn response(&self, ticket: Ticket) -> &Response<u64> {
+        match self.world.written.get(&(0, ticket)) {
+            Some(Ended::Response(response)) => response,
+            _ => panic!("{ticket} got no response"),
+        }
     }
 
     fn open(&mut self, nonce: u128, ttl_ns: u64) -> SessionId {
         self.write(&Write::Open { nonce, ttl_ns });
-        SessionId(self.replica.applied().0)
+        SessionId(self.replica().applied().0)
     }
 
     fn in_session(&mut self, session: SessionId, command: u64) {
@@ -189,48 +177,43 @@ impl SingleNode {
     }
 
     fn turn(&mut self) {
-        self.now = self.replica.deadline().unwrap_or(self.now).max(self.now);
-        self.replica.step(self.now, Input::Tick).unwrap();
+        let now = self.world.due().unwrap_or(self.world.now).max(self.world.now);
+        self.world.now = now;
+        self.replica().step(now, Input::Tick).unwrap();
         self.drain();
     }
 
     fn drain(&mut self) {
-        loop {
-            match catch_unwind(AssertUnwindSafe(|| self.replica.poll())) {
-                Ok(None) => return,
-                Ok(Some(Event::Output(Output::Persist(write)))) => {
-                    self.log.write(&write).unwrap();
-                    let _halted = self.replica.step(self.now, Input::Persisted(write.ack));
-                }
-                Ok(Some(Event::Output(Output::ReadEntries(request)))) => {
-                    self.replica.step(self.now, self.log.answer(&request)).unwrap();
-                }
-                Ok(Some(Event::Output(Output::Halted(_)))) => self.restart(),
-                Ok(Some(Event::Save(save))) => {
-                    let (image, meta, taken) = save.finish();
-                    self.image = Some(image);
-                    self.log.snapshot_taken(meta).unwrap();
-                    self.replica.step(self.now, Input::SnapshotTaken(taken)).unwrap();
-                    self.saved += 1;
-                }
-                Ok(Some(event)) => self.events.push(format!("{event:?}")),
-                Err(_) => self.events.push("caught".to_owned()),
+        while let Err(payload) = catch_unwind(AssertUnwindSafe(|| self.world.drain(0))) {
+            // Only the state machine panics without a message.
+            if !payload.is::<()>() {
+                resume_unwind(payload);
             }
+            self.caught += 1;
+        }
+    }
+
+    /// Asks the group to skip the entry on which the state machine has failed, and runs until the
+    /// node has restarted.
+    fn skip(&mut self) {
+        let failed = self.replica().node().apply_halted().unwrap();
+        let now = self.world.now;
+        self.replica().skip_entry(now, failed.index, failed.digest.unwrap()).unwrap();
+
+        let boots = self.disk().boots;
+        while self.disk().boots == boots {
+            self.turn();
         }
     }
 
     /// Runs for `nanos`, acting as an operator who skips every entry on which the state machine
     /// fails. Returns the number of skips.
     fn skip_for(&mut self, nanos: u64) -> u32 {
-        let until = self.now.plus(nanos);
+        let until = self.world.now.plus(nanos);
         let mut skipped = 0;
-        while self.now < until {
-            if let Some(failed) = self.replica.node().apply_halted() {
-                let boots = self.boots;
-                self.replica.skip_entry(self.now, failed.index, failed.digest.unwrap()).unwrap();
-                while self.boots == boots {
-                    self.turn();
-                }
+        while self.world.now < until {
+            if self.replica().node().apply_halted().is_some() {
+                self.skip();
                 self.run_until_leader();
                 skipped += 1;
                 assert!(skipped < 9, "the state machine keeps failing");
@@ -247,41 +230,39 @@ fn a_poisonous_command_stops_the_machine_and_is_skipped_by_agreement() {
     let session = driver.open(1, u64::MAX);
     let poison = || Write::InSession { session, serial: 1, acknowledged: 0, command: POISON };
     let writes = [Write::Run(5), poison(), Write::Run(6)];
-    let tickets = writes.map(|write| driver.replica.write(driver.now, &write).unwrap());
+    let tickets = writes.map(|write| driver.submit(&write).unwrap());
     driver.turn();
 
-    let Some(Stop::Panicked { index }) = driver.replica.stopped().cloned() else {
-        panic!("expected a panic, got {:?}", driver.replica.stopped())
+    let Some(Stop::Panicked { index }) = driver.replica().stopped().cloned() else {
+        panic!("expected a panic, got {:?}", driver.replica().stopped())
     };
-    let failed = driver.replica.node().apply_halted().unwrap();
+    let failed = driver.replica().node().apply_halted().unwrap();
     assert_eq!(failed.index, index);
 
-    let events = &driver.events;
-    assert!(events.contains(&format!("Written({} at 3: Reply(1))", tickets[0])), "{events:?}");
-    let unknown =
-        format!("Outcome {{ first: {:?}, count: 2, outcome: Unknown(Halted) }}", tickets[1]);
-    assert!(events.contains(&unknown), "{events:?}");
+    assert_eq!(driver.response(tickets[0]), &Response::Reply(1));
+    let unknown = Outcome::Unknown(UnknownReason::Halted);
+    for ticket in &tickets[1..] {
+        let ended = &driver.world.written[&(0, *ticket)];
+        assert!(matches!(ended, Ended::Outcome(outcome) if *outcome == unknown), "{ticket}");
+    }
     assert!(matches!(
-        driver.replica.propose(driver.now, 7),
+        driver.submit(&Write::Run(7)),
         Err(WriteError::Node(ProposeError::ApplyHalted { .. }))
     ));
 
-    driver.replica.skip_entry(driver.now, index, failed.digest.unwrap()).unwrap();
-    while driver.boots == 1 || driver.replica.applied() < index.next() {
+    driver.skip();
+    while driver.replica().applied() < index.next() {
         driver.turn();
     }
     assert_eq!(driver.machine().count, 2, "only 5 and 6 were applied, once each");
-    assert_eq!(driver.replica.stopped(), None);
+    assert_eq!(driver.replica().stopped(), None);
 
     // A retry of the skipped command gets the response `Skipped` and is not executed.
-    while driver.replica.write(driver.now, &poison()).is_err() {
-        driver.turn();
-    }
-    driver.turn();
-    let last_event = driver.events.last().unwrap();
-    assert!(last_event.ends_with("Skipped)"), "{last_event}");
+    driver.run_until_leader();
+    let retry = driver.write(&poison());
+    assert_eq!(driver.response(retry), &Response::Skipped);
     assert_eq!(driver.machine().count, 2);
-    assert_eq!(driver.replica.stopped(), None);
+    assert_eq!(driver.replica().stopped(), None);
 }
 
 /// A session expiry has no client command that could be removed, and would recur at later entries,
@@ -293,11 +274,11 @@ fn a_session_whose_expiry_panics_ends_after_one_skip() {
     driver.in_session(session, POISON_AT_END);
 
     assert_eq!(driver.skip_for(9 * SECOND), 1);
-    assert_eq!(driver.replica.stopped(), None);
+    assert_eq!(driver.replica().stopped(), None);
     assert!(driver.machine().ended.is_empty());
 
-    driver.write(&Write::Close { session });
-    assert!(driver.events.last().unwrap().ends_with("Closed { was_live: false })"));
+    let close = driver.write(&Write::Close { session });
+    assert_eq!(driver.response(close), &Response::Closed { was_live: false });
 }
 
 #[test]
@@ -312,7 +293,7 @@ fn skipping_one_sessions_expiry_still_releases_the_other_sessions() {
 
     assert_eq!(driver.skip_for(9 * SECOND), 2);
     assert_eq!(driver.machine().ended, [sessions[0], sessions[1], sessions[3]]);
-    assert_eq!(driver.replica.stopped(), None);
+    assert_eq!(driver.replica().stopped(), None);
 }
 
 #[test]
@@ -323,8 +304,8 @@ fn a_session_whose_close_panics_ends_after_one_skip() {
     driver.write(&Write::Close { session });
     assert_eq!(driver.skip_for(9 * SECOND), 1);
 
-    driver.write(&Write::Close { session });
-    assert!(driver.events.last().unwrap().ends_with("Closed { was_live: false })"));
+    let close = driver.write(&Write::Close { session });
+    assert_eq!(driver.response(close), &Response::Closed { was_live: false });
 }
 
 /// A session that expires at a skipped entry must end at a later entry, because its resources would
@@ -333,12 +314,12 @@ fn a_session_whose_close_panics_ends_after_one_skip() {
 fn a_session_that_expires_at_a_skipped_command_ends_at_a_later_entry() {
     let mut driver = SingleNode::new(Options::default());
     let session = driver.open(1, 2 * SECOND);
-    let expiry = driver.now.plus(2 * SECOND);
-    while driver.replica.deadline().unwrap() < expiry {
+    let expiry = driver.world.now.plus(2 * SECOND);
+    while driver.replica().deadline().unwrap() < expiry {
         driver.turn();
     }
 
-    driver.now = driver.replica.deadline().unwrap();
+    driver.world.now = driver.replica().deadline().unwrap();
     driver.write(&Write::Run(POISON));
     assert_eq!(driver.machine().count, 1);
     assert_eq!(driver.machine().ended, [session], "the session expires at the failing entry");
@@ -353,23 +334,22 @@ fn a_query_that_panics_fails_without_stopping_the_replica() {
     let mut driver = SingleNode::new(Options::default());
     let session = driver.open(1, 3_000 * SECOND);
     let watch = WatchId { session, number: 1 };
+    let now = driver.world.now;
     let bad = [
-        driver.replica.read(driver.now, POISON).unwrap(),
-        driver.replica.watch(driver.now, watch, POISON).unwrap(),
+        driver.replica().read(now, POISON).unwrap(),
+        driver.replica().watch(now, watch, POISON).unwrap(),
     ];
-    let good = driver.replica.read(driver.now, 1).unwrap();
+    let good = driver.replica().read(now, 1).unwrap();
 
-    driver.events.clear();
     driver.turn();
     for ticket in bad {
-        let expected = format!("ReadFailed {{ ticket: {ticket:?}, reason: Panicked }}");
-        assert!(driver.events.contains(&expected), "{expected}: {:?}", driver.events);
+        assert_eq!(driver.world.failed_reads.get(&(0, ticket)), Some(&ReadFailure::Panicked));
     }
-    assert!(driver.events.iter().any(|event| event.starts_with(&format!("Answered({good}"))));
+    assert!(driver.world.answered.contains_key(&(0, good)));
 
     driver.write(&Write::Run(1));
-    assert!(!driver.events.iter().any(|event| event.starts_with("Fired")), "{:?}", driver.events);
-    assert_eq!(driver.replica.stopped(), None);
+    assert_eq!(driver.world.fired, 0);
+    assert_eq!(driver.replica().stopped(), None);
 }
 
 #[test]
@@ -387,8 +367,9 @@ fn a_snapshot_that_panics_is_retried() {
         driver.turn();
     }
 
-    assert_eq!(driver.events.iter().filter(|event| *event == "caught").count(), 2);
-    assert!(driver.saved > 5, "{}", driver.saved);
+    assert_eq!(driver.caught, 2);
+    let saved = driver.disk().images.len();
+    assert!(saved > 5, "{saved}");
 }
 
 #[test]
@@ -398,16 +379,17 @@ fn a_tick_that_panics_is_skipped_once_and_stays_off_after_a_snapshot() {
     assert_eq!(driver.skip_for(5 * SECOND), 1);
 
     driver.write(&Write::Run(1));
-    driver.replica.take_snapshot(driver.now).unwrap();
+    let now = driver.world.now;
+    driver.replica().take_snapshot(now).unwrap();
     assert_eq!(driver.skip_for(SECOND), 0);
-    assert_eq!(driver.saved, 1);
+    assert_eq!(driver.disk().images.len(), 1);
 
-    driver.restart();
+    driver.world.restart(0).unwrap();
     driver.run_until_leader();
     assert_eq!(driver.skip_for(SECOND), 0);
-    let last = driver.replica.node().last();
+    let last = driver.replica().node().last();
     assert_eq!(driver.skip_for(5 * SECOND), 0);
-    assert_eq!(driver.replica.node().last(), last, "no entry is appended for the tick");
+    assert_eq!(driver.replica().node().last(), last, "no entry is appended for the tick");
 
     driver.write(&Write::RaiseVersion(1));
     assert_eq!(driver.skip_for(5 * SECOND), 1, "raising the version tries the tick again");
@@ -427,7 +409,7 @@ struct Totals {
 fn tick_among(commands: [u64; 4]) -> Totals {
     let mut driver = SingleNode::new(Options::default());
     for command in commands {
-        driver.replica.propose(driver.now, command).unwrap();
+        driver.submit(&Write::Run(command)).unwrap();
     }
     driver.drain();
     let skips = driver.skip_for(5 * SECOND);

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use raft_cluster::Random;
 use raft_core::{
-    Boot, BootId, Configuration, Envelope, Input, Instant, NodeId, Options, Output, ReadTicket,
-    Role, SendSnapshot, SnapshotMeta, StageId, Ticket,
+    Boot, BootId, Configuration, Envelope, Input, Instant, NodeId, Options, Output, ReadFailure,
+    ReadTicket, Role, SendSnapshot, SnapshotMeta, StageId, Ticket,
     client::{Request, RequestHandler, Tag},
     driver::MemoryLog,
     rsm::{Event, Format, NotArmed, Ran, Replica, Response, StartError, Stop, Write, WriteError},
@@ -22,7 +22,7 @@ pub(crate) struct Disk {
     pub(crate) log: MemoryLog,
     pub(crate) images: Vec<(SnapshotMeta, Bytes)>,
     stages: BTreeMap<u64, Bytes>,
-    boots: u64,
+    pub(crate) boots: u64,
 }
 
 impl Disk {
@@ -99,6 +99,9 @@ pub(crate) struct World<M: Format> {
     pub(crate) written: BTreeMap<(usize, Ticket), Ended<M>>,
     pub(crate) answered: BTreeMap<(usize, ReadTicket), M::Answer>,
     pub(crate) not_armed: BTreeMap<(usize, ReadTicket), NotArmed>,
+    pub(crate) failed_reads: BTreeMap<(usize, ReadTicket), ReadFailure>,
+    /// The number of fired watches that no client had requested through a request handler.
+    pub(crate) fired: u32,
     pub(crate) stops: Vec<(usize, Stop)>,
     /// The number of snapshots that replicas have received from a leader.
     pub(crate) loaded: u32,
@@ -132,6 +135,8 @@ impl<M: Format> World<M> {
             written: BTreeMap::new(),
             answered: BTreeMap::new(),
             not_armed: BTreeMap::new(),
+            failed_reads: BTreeMap::new(),
+            fired: 0,
             stops: Vec::new(),
             loaded: 0,
             holds_loads: false,
@@ -232,6 +237,7 @@ impl<M: Format> World<M> {
                 Event::NotArmed { ticket, why } => {
                     self.not_armed.insert((at, ticket), why);
                 }
+                Event::Fired { .. } => self.fired += 1,
                 Event::SessionEnded { .. } => self.ended += 1,
                 Event::Ran(ran) => self.ran.push((at, host.disk.boots, *ran)),
                 Event::Stopped(stop) => self.stops.push((at, stop)),
@@ -269,6 +275,10 @@ impl<M: Format> World<M> {
                     let before = self.written.insert((at, ticket), Ended::Outcome(outcome));
                     assert!(before.is_none(), "{ticket} ended twice");
                 }
+                return;
+            }
+            Output::ReadFailed { ticket, reason } => {
+                self.failed_reads.insert((at, ticket), reason);
                 return;
             }
             Output::Halted(_) => return self.restart(at).unwrap(),
