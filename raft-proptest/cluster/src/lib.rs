@@ -36,6 +36,7 @@ pub use cluster::{Checks, Cluster};
 pub use disk::{Contents, Disk, hard_state};
 pub use driver::Parcel;
 pub use history::History;
+pub use invariants::{Requests, check_successor};
 pub use machine::{Image, Machine};
 pub use network::{Flight, Network};
 pub use random::Random;

@@ -3,30 +3,29 @@
 //! The checks observe the node from outside. They need to track only the durable contents of the
 //! disk, the entries emitted for apply, and the pending tickets. Thesis Fig. 3.1.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use raft_cluster::Disk;
+use raft_cluster::{Disk, Requests, check_successor};
 use raft_core::{
-    Accepted, Apply, Envelope, Input, Instant, Issued, LogIndex, Message, Node, Output, ReadTicket,
-    Rejected, Settings, Ticket,
+    Accepted, Apply, Envelope, Input, Instant, LogIndex, Message, Node, Output, Rejected, Settings,
 };
 
 /// The checker state for one boot of a node: the last index emitted for apply, the pending
 /// requests, and whether the node has halted.
 #[derive(Clone, Debug)]
 pub(super) struct Audit {
+    id: u64,
     emitted: LogIndex,
-    proposals: BTreeSet<Ticket>,
-    reads: BTreeSet<ReadTicket>,
+    requests: Requests,
     halted: bool,
 }
 
 impl Audit {
     pub(super) fn starting_at(node: &Node) -> Self {
         Self {
+            id: node.id().0,
             emitted: node.applied(),
-            proposals: BTreeSet::new(),
-            reads: BTreeSet::new(),
+            requests: Requests::new(node),
             halted: false,
         }
     }
@@ -35,21 +34,15 @@ impl Audit {
         self.emitted
     }
 
-    pub(super) fn track(&mut self, accepted: &Accepted) {
-        match accepted.issued {
-            Issued::Nothing | Issued::Deferred(_) | Issued::Operation(_) | Issued::Unchanged(_) => {
-            }
-            Issued::Proposal(ticket) => {
-                self.proposals.insert(ticket);
-            }
-            Issued::Read(ticket) => {
-                self.reads.insert(ticket);
-            }
-        }
+    pub(super) fn track(&mut self, accepted: &Accepted) -> Result<(), String> {
+        // The peers may lie about what is committed, so a read has no floor.
+        self.requests.issue(self.id, accepted.issued, LogIndex::ZERO)
     }
 
     /// Checks one output against the earlier outputs and the durable contents of `disk`.
     pub(super) fn check_output(&mut self, output: &Output, disk: &Disk) -> Result<(), String> {
+        self.requests.end(self.id, output)?;
+
         match output {
             Output::Send(_) | Output::Persist(_) if self.halted => {
                 Err(format!("the node emitted {output:?} after it halted"))
@@ -66,45 +59,17 @@ impl Audit {
                 self.emitted = meta.index();
                 Ok(())
             }
-            Output::Outcome { first, count, .. } => {
-                self.end_proposals(*first, *count, "an Outcome")
-            }
-            Output::ReadReady { ticket, index, .. } => self.check_read_ready(*ticket, *index),
-            Output::ReadFailed { ticket, .. } => {
-                let was_pending = self.reads.remove(ticket);
-                if was_pending {
-                    return Ok(());
-                }
-                Err(format!("read {ticket} failed, but was not pending (inv:nothing-lost)"))
-            }
-            Output::Halted(_) => {
-                self.halted = true;
-                if self.proposals.is_empty() && self.reads.is_empty() {
-                    return Ok(());
-                }
-                Err(format!(
-                    "the node halted without ending proposals {:?} and reads {:?}",
-                    self.proposals, self.reads
-                ))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    fn check_read_ready(&mut self, ticket: ReadTicket, index: LogIndex) -> Result<(), String> {
-        let was_pending = self.reads.remove(&ticket);
-        if !was_pending {
-            return Err(format!("read {ticket} is ready, but was not pending (inv:nothing-lost)"));
-        }
-
-        if index > self.emitted {
-            return Err(format!(
+            Output::ReadReady { ticket, index, .. } if *index > self.emitted => Err(format!(
                 "read {ticket} is ready at index {index}, but the node has emitted only index {} \
                  for apply",
                 self.emitted
-            ));
+            )),
+            Output::Halted(_) => {
+                self.halted = true;
+                Ok(())
+            }
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     fn check_apply(&mut self, apply: &Apply, disk: &Disk) -> Result<(), String> {
@@ -126,18 +91,6 @@ impl Audit {
         }
 
         self.emitted = last;
-        match apply.first_ticket {
-            Some(ticket) => self.end_proposals(ticket, apply.entries.len(), "an Apply"),
-            None => Ok(()),
-        }
-    }
-
-    fn end_proposals(&mut self, first: Ticket, count: u64, output: &str) -> Result<(), String> {
-        for ticket in first.0..first.0 + count {
-            if !self.proposals.remove(&Ticket(ticket)) {
-                return Err(format!("{output} ends proposal t{ticket}, which was not pending"));
-            }
-        }
         Ok(())
     }
 }
@@ -145,25 +98,7 @@ impl Audit {
 /// Compares the node before and after a step: the term, commit index and applied index must not
 /// decrease, a vote must not change within its term, and all queues must be within their limits.
 pub(super) fn check_step(before: &Node, after: &Node) -> Result<(), String> {
-    for (name, old, new) in [
-        ("term", before.term().0, after.term().0),
-        ("commit index", before.commit().0, after.commit().0),
-        ("applied index", before.applied().0, after.applied().0),
-    ] {
-        if new < old {
-            return Err(format!("the {name} fell from {old} to {new} (inv:monotone)"));
-        }
-    }
-
-    let term = after.term();
-    let old = before.vote();
-    let new = after.vote();
-    if term == before.term() && old.is_some() && new != old {
-        return Err(format!(
-            "the vote in term {term} changed from {old:?} to {new:?} (inv:one-vote-per-term)"
-        ));
-    }
-
+    check_successor(before, after)?;
     check_queue_limits(after)
 }
 
@@ -240,19 +175,20 @@ pub(super) fn nothing_changed(
     rejected: Rejected,
     input: &Input,
 ) -> Result<(), String> {
-    let old = without_bookkeeping(before)?;
-    let new = without_bookkeeping(after)?;
+    let printed = [before, after].map(|node| format!("{node:?}"));
+    let old = without_bookkeeping(&printed[0])?;
+    let new = without_bookkeeping(&printed[1])?;
     if before.semantic_digest(now) == after.semantic_digest(now) && old == new {
         return Ok(());
     }
 
-    let differs = |name: &&String| old.get(*name) != new.get(*name);
-    let changed: Vec<&String> = old.keys().filter(differs).collect();
+    let changed: Vec<_> = old.keys().filter(|name| old.get(*name) != new.get(*name)).collect();
     Err(format!("the node rejected {input:?} ({rejected}), but its fields {changed:?} changed"))
 }
 
-/// Returns the text of each field of `node`, except the fields that a rejected input may change.
-fn without_bookkeeping(node: &Node) -> Result<BTreeMap<String, String>, String> {
+/// Returns the text of each field in the `Debug` output of a node, except the fields that a rejected
+/// input may change.
+fn without_bookkeeping(printed: &str) -> Result<BTreeMap<&str, &str>, String> {
     const BOOKKEEPING: [&str; 9] = [
         "accepted",
         "rejections",
@@ -265,23 +201,51 @@ fn without_bookkeeping(node: &Node) -> Result<BTreeMap<String, String>, String> 
         "spare",
     ];
 
-    let printed = format!("{node:#?}");
-    let mut fields: Vec<(String, String)> = Vec::new();
-    for line in printed.lines() {
-        // Only the node's own fields have their name at the first level of indentation.
-        let own = line.strip_prefix("    ").filter(|rest| rest.starts_with(char::is_alphabetic));
-        if let Some((name, value)) = own.and_then(|field| field.split_once(':')) {
-            fields.push((name.to_owned(), value.to_owned()));
-        } else if let Some((_, value)) = fields.last_mut() {
-            value.push_str(line);
-        }
-    }
-
-    let mut fields = BTreeMap::from_iter(fields);
+    let mut fields = top_level_fields(printed);
     for name in BOOKKEEPING {
         fields
             .remove(name)
             .ok_or_else(|| format!("a node has no field {name}; update this list"))?;
     }
     Ok(fields)
+}
+
+/// Splits the `Debug` output of a struct into its own fields, by name. The alternate form `{:#?}` would
+/// be easier to split, but takes many times as long to print.
+fn top_level_fields(printed: &str) -> BTreeMap<&str, &str> {
+    let mut fields = BTreeMap::new();
+    let mut start = printed.find('{').map_or(0, |brace| brace + 1);
+    let mut depth = 0;
+    let mut is_quoted = false;
+
+    let bytes = printed.as_bytes();
+    let mut at = start;
+    while at < bytes.len() {
+        match bytes[at] {
+            b'\\' => at += 1,
+            b'"' => is_quoted = !is_quoted,
+            _ if is_quoted => {}
+            b',' | b'}' if depth == 0 => {
+                fields.extend(printed[start..at].trim().split_once(": "));
+                start = at + 1;
+            }
+            b'(' | b'[' | b'{' => depth += 1,
+            b')' | b']' | b'}' => depth -= 1,
+            _ => {}
+        }
+        at += 1;
+    }
+    fields
+}
+
+#[cfg(test)]
+mod tests {
+    use super::top_level_fields;
+
+    #[test]
+    fn only_the_outermost_commas_separate_fields() {
+        let fields = top_level_fields(r#"Node { a: B { c: [1, 2], d: b"\"}," }, e: (3, 4) }"#);
+        let expected = [("a", r#"B { c: [1, 2], d: b"\"}," }"#), ("e", "(3, 4)")];
+        assert_eq!(Vec::from_iter(fields), expected);
+    }
 }

@@ -251,7 +251,7 @@ impl Rig {
         self.counts.by_role[before.role() as usize] += 1;
 
         match self.node.step(self.now, input.clone()) {
-            Ok(accepted) => self.audit.track(&accepted),
+            Ok(accepted) => self.audit.track(&accepted)?,
             Err(rejected) => {
                 self.counts.refused += 1;
                 audit::nothing_changed(&before, &self.node, self.now, rejected, &input)?;

@@ -10,10 +10,8 @@ use raft_core::{
     Changed, Instant, LogIndex, LogPosition, Node, NodeId, Output, Rejected, Role, Status, Term,
 };
 
-pub(crate) use self::{
-    requests::Requests,
-    safety::{Safety, check_commit_is_durable},
-};
+pub use self::requests::Requests;
+pub(crate) use self::safety::{Safety, check_commit_is_durable};
 use crate::server::Server;
 
 /// The part of a node's state that is compared from one step to the next.
@@ -32,10 +30,13 @@ pub(crate) struct NodeState {
 
 impl NodeState {
     pub(crate) fn of(server: &Server) -> Self {
-        let node = &server.node;
+        Self { id: server.id, boot: server.next_boot, ..Self::of_node(&server.node) }
+    }
+
+    fn of_node(node: &Node) -> Self {
         Self {
-            id: server.id,
-            boot: server.next_boot,
+            id: node.id().0,
+            boot: 0,
             term: node.term(),
             vote: node.vote(),
             role: node.role(),
@@ -94,6 +95,15 @@ impl NodeState {
             _ => Ok(()),
         }
     }
+}
+
+/// Checks that a node can go from `before` to `after` within one boot.
+///
+/// # Errors
+/// Fails if the term, commit index or applied index has decreased, or if the vote has changed within
+/// its term.
+pub fn check_successor(before: &Node, after: &Node) -> Result<(), String> {
+    NodeState::of_node(before).check_successor(&NodeState::of_node(after))
 }
 
 /// Runs the node's own consistency check.

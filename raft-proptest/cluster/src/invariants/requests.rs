@@ -6,7 +6,7 @@ use raft_core::{Issued, LogIndex, Node, OperationTicket, Output, ReadTicket, Tic
 
 /// The pending requests of one boot of a node.
 #[derive(Clone, Debug)]
-pub(crate) struct Requests {
+pub struct Requests {
     /// The last index that the node has passed to its state machine.
     pub(super) emitted: LogIndex,
     proposals: BTreeSet<Ticket>,
@@ -16,7 +16,9 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
-    pub(crate) fn new(node: &Node) -> Self {
+    /// Starts tracking the requests of `node`, which has just booted.
+    #[must_use]
+    pub fn new(node: &Node) -> Self {
         Self {
             emitted: node.applied(),
             proposals: BTreeSet::new(),
@@ -27,7 +29,10 @@ impl Requests {
 
     /// Records a request that node `id` has accepted as pending. A read must be served at log index
     /// `floor` or later.
-    pub(crate) fn issue(&mut self, id: u64, issued: Issued, floor: LogIndex) -> Result<(), String> {
+    ///
+    /// # Errors
+    /// Fails if the handle in `issued` is already pending.
+    pub fn issue(&mut self, id: u64, issued: Issued, floor: LogIndex) -> Result<(), String> {
         let is_new = match issued {
             Issued::Nothing | Issued::Unchanged(_) => true,
             Issued::Proposal(ticket) | Issued::Deferred(ticket) => self.proposals.insert(ticket),
@@ -42,7 +47,11 @@ impl Requests {
     }
 
     /// Removes the pending requests whose results an output of node `id` reports.
-    pub(super) fn end(&mut self, id: u64, output: &Output) -> Result<(), String> {
+    ///
+    /// # Errors
+    /// Fails if such a request is not pending, if a read is served below its floor, or if the node
+    /// halts with pending requests.
+    pub fn end(&mut self, id: u64, output: &Output) -> Result<(), String> {
         match output {
             Output::Apply(apply) => match apply.first_ticket {
                 Some(first) => self.end_proposals(id, first, apply.entries.len()),
