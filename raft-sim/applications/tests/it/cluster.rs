@@ -12,7 +12,7 @@ use raft_runtime::{Applying, Error, GroupConfig, Machine, NodeId, ReadLevel, Run
 use raft_sim::{Cluster, ClusterBuilder};
 use serde::{Deserialize, Serialize};
 
-use crate::calls::Verbose;
+use crate::probe::{self, Probe};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -272,9 +272,9 @@ fn a_leftover_of_a_deleted_group_does_not_bar_a_replica_of_its_successor() {
     let members = [leftover, leader, third];
     let old = members.map(|node| {
         let config = GroupConfig::new("a").members(members).never_idle();
-        cluster.runtime_of(node).group(config, Verbose::default()).unwrap()
+        cluster.runtime_of(node).group(config, Probe::default()).unwrap()
     });
-    cluster.run(old[0].write(1)).unwrap();
+    cluster.run(old[0].write(probe::Command::Pad(1))).unwrap();
     cluster.run(old[0].admin().transfer_to(leftover)).unwrap();
     cluster.advance(2 * SECOND);
 

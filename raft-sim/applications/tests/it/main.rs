@@ -5,5 +5,6 @@
 
 mod calls;
 mod cluster;
+mod probe;
 mod simulation;
 mod time;

@@ -6,7 +6,6 @@
 )]
 
 use std::{
-    cell::Cell,
     collections::{BTreeMap, HashMap, HashSet},
     ops::Range,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -45,6 +44,8 @@ macro_rules! machine {
 }
 
 mod callbacks;
+#[cfg(feature = "slow-tests")]
+mod clusters;
 mod deadlines;
 #[cfg(feature = "slow-tests")]
 mod encodings;
@@ -53,8 +54,17 @@ mod on_disk;
 #[cfg(feature = "slow-tests")]
 mod upgrades;
 
+const SECOND_NS: u64 = 1_000_000_000;
+const DAY_NS: u64 = 24 * 3_600 * SECOND_NS;
+
 /// The seeds on which a correct state machine must pass. Each takes seconds without optimisation.
 const PASSING_SEEDS: Range<u64> = if cfg!(feature = "slow-tests") { 0..4 } else { 0..1 };
+
+/// Returns all `cases` with the feature `slow-tests`, and otherwise the first, because each case runs a
+/// cluster.
+fn sample<T>(cases: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+    cases.into_iter().take(if cfg!(feature = "slow-tests") { usize::MAX } else { 1 })
+}
 
 /// Returns the message with which `test` panics, on one line.
 fn panic_of(test: impl FnOnce()) -> String {
@@ -116,6 +126,7 @@ fn a_correct_state_machine_passes() {
 }
 
 #[test]
+#[cfg(feature = "slow-tests")]
 fn large_commands_pass() {
     let command = |random: &mut raft_sim::Random| (1, "x".repeat(random.random_range(0..20_000)));
     Simulation::new(Leases::default).commands_with(command).check(PASSING_SEEDS);
@@ -195,25 +206,51 @@ fn a_clock_of_any_resolution_is_explained() {
     }
 }
 
+/// The command that makes a [`Forgetful`] fill its hash set.
+const VISIT: u64 = 1_000_001;
+/// The command that makes a [`Forgetful`] set its deadline, and nothing else.
+const HOLD: u64 = 1_000_002;
+
+/// Issues numbered tickets. Its snapshots omit two fields.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Forgetful {
+    last: u64,
+    pages: HashSet<u64>,
+    #[serde(skip)]
+    issued: u64,
+    #[serde(skip)]
+    until_ns: Option<u64>,
+}
+
+machine!(
+    Forgetful,
+    |state, at, command| {
+        match command {
+            HOLD => {
+                state.until_ns = Some(at.now_ns + DAY_NS);
+                return 0;
+            }
+            VISIT => state.pages.extend(0..20),
+            owner => state.last = owner,
+        }
+        state.issued += 1;
+        state.issued
+    },
+    fn replicated_deadline_ns(&self) -> Option<u64> {
+        self.until_ns
+    },
+    fn replicated_tick(&mut self, _: &Applying) {
+        self.until_ns = None;
+    }
+);
+
 #[test]
 fn a_field_that_the_snapshot_omits_is_named_and_its_replay_passes_after_the_fix() {
-    #[derive(Debug, Default, Serialize, Deserialize)]
-    struct Tickets {
-        last: u64,
-        #[serde(skip)]
-        issued: u64,
-    }
-    machine!(Tickets, |tickets, _, owner| {
-        tickets.last = owner;
-        tickets.issued += 1;
-        tickets.issued
-    });
-
-    let simulation = Simulation::new(Tickets::default).commands(any::<u64>());
+    let simulation = Simulation::new(Forgetful::default).commands(any::<u64>());
     let text = panic_of(|| simulation.check(0..1));
     assert_has(
         &text,
-        &["does not restore", "2. B restarts", r#"is {"last":0}"#, "`#[serde(skip)]`"],
+        &["does not restore", "2. B restarts", r#"is {"last":0,"pages":[]}"#, "`#[serde(skip)]`"],
     );
 
     let again = panic_of(|| simulation.debug_state().replay(file_in(&text)));
@@ -264,6 +301,7 @@ const CORRECT: u8 = 0;
 const NO_ROLLBACK: u8 = 1;
 const IGNORES_VERSION: u8 = 2;
 const LOSES_SUM: u8 = 3;
+const PANICS_IN_TO_OLDER: u8 = 4;
 
 /// Is no field, because `from_older` has no state, and no parameter, because each type compiles the
 /// simulator again.
@@ -300,6 +338,7 @@ impl Machine for Doubling {
     }
 
     fn to_older(&self, _: u32) -> Option<Vec<u8>> {
+        assert!(FLAW.load(SeqCst) != PANICS_IN_TO_OLDER || self.sum == 0, "planted");
         if FLAW.load(SeqCst) != CORRECT {
             return None;
         }
@@ -317,8 +356,9 @@ fn upgrade(flaw: u8, seeds: Range<u64>) {
 
 #[test]
 fn a_correct_upgrade_passes_with_and_without_rollback() {
-    upgrade(CORRECT, PASSING_SEEDS);
-    upgrade(NO_ROLLBACK, PASSING_SEEDS);
+    for flaw in sample([CORRECT, NO_ROLLBACK]) {
+        upgrade(flaw, PASSING_SEEDS);
+    }
 }
 
 #[test]
@@ -329,62 +369,4 @@ fn an_unsafe_upgrade_is_explained() {
         &panic_of(|| upgrade(LOSES_SUM, 0..4)),
         &["not safe", "at `sum`", "`Machine::from_older`"],
     );
-}
-
-/// A counter of queries. Replicas diverge, because a query runs on only one of them.
-#[derive(Default)]
-struct Queries(Cell<u64>);
-
-impl Machine for Queries {
-    type Command = ();
-    type Reply = ();
-    type Query = ();
-    type Answer = u64;
-
-    fn apply(&mut self, _: &Applying, (): ()) {}
-
-    fn query(&self, (): ()) -> u64 {
-        self.0.replace(self.0.get() + 1)
-    }
-}
-
-impl Format for Queries {
-    type Capture = std::iter::Once<Bytes>;
-
-    fn write_command((): &(), _: &mut Vec<u8>) -> Result<(), FormatError> {
-        Ok(())
-    }
-
-    fn read_command(_: &mut Reader<'_>) -> Result<(), FormatError> {
-        Ok(())
-    }
-
-    fn write_reply((): &(), _: &mut Vec<u8>) -> Result<(), FormatError> {
-        Ok(())
-    }
-
-    fn read_reply(_: &mut Reader<'_>) -> Result<(), FormatError> {
-        Ok(())
-    }
-
-    fn capture(&self) -> Result<Self::Capture, FormatError> {
-        Ok(std::iter::once(Bytes::copy_from_slice(&self.0.get().to_le_bytes())))
-    }
-
-    fn restore(&mut self, _: u32, state: Bytes) -> Result<(), FormatError> {
-        self.0.set(u64::from_le_bytes(*state.first_chunk().ok_or(FormatError::Corrupt)?));
-        Ok(())
-    }
-}
-
-#[test]
-fn a_failure_that_needs_a_cluster_is_shrunk_and_can_be_replayed() {
-    let simulation = Simulation::with_format(Queries::default).commands(Just(())).queries(Just(()));
-    let text = panic_of(|| simulation.check(0..1));
-    assert_has(&text, &["the cluster fails", "shrunk to", "`query` changes"]);
-
-    let again = panic_of(|| simulation.replay(file_in(&text)));
-    for text in [text, again] {
-        assert_has(&text, &["the cluster fails", "apply-once-in-order", "a replay of the log"]);
-    }
 }

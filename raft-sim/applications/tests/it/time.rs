@@ -2,40 +2,26 @@
 
 use std::time::Duration;
 
-use raft_runtime::{Applying, Handle, Machine};
+use raft_runtime::Handle;
 use raft_sim::{Cluster, ClusterBuilder};
-use serde::{Deserialize, Serialize};
+
+use crate::probe::{Command, Probe};
 
 const QUIET: Duration = Duration::from_secs(95);
 const OUTAGE: Duration = Duration::from_secs(30);
 /// The margin of the manual, and the time for an election and the calls.
 const MARGIN: Duration = Duration::from_secs(12 + 3);
 
-#[derive(Default, Serialize, Deserialize)]
-struct Clock;
-
-impl Machine for Clock {
-    type Command = ();
-    type Reply = Duration;
-    type Query = ();
-    type Answer = ();
-
-    fn apply(&mut self, at: &Applying, (): ()) -> Duration {
-        Duration::from_nanos(at.now_ns)
-    }
-
-    fn query(&self, (): ()) {}
-}
-
 /// Lets the `clocks` be quiet, and then calls `disturb`, which returns the length of its outage.
 fn assert_keep_time<M>(
     cluster: &Cluster<M>,
-    clocks: &[Handle<Clock>],
+    clocks: &[Handle<Probe>],
     disturb: impl Fn() -> Duration,
 ) where
     M: raft_runtime::Replicated,
 {
-    let read = || clocks.iter().map(|clock| cluster.run(clock.write(())).unwrap());
+    let read =
+        || clocks.iter().map(|clock| cluster.run(clock.write(Command::Nothing)).unwrap().time);
     let began = cluster.elapsed();
     let before: Vec<_> = read().collect();
     cluster.advance(QUIET);
@@ -56,7 +42,7 @@ fn lose_power<M: raft_runtime::Replicated>(cluster: &Cluster<M>) -> Duration {
 
 #[test]
 fn a_failover_keeps_the_quiet_time() {
-    let cluster = Cluster::new(3, Clock::default);
+    let cluster = Cluster::new(3, Probe::default);
     assert_keep_time(&cluster, &[cluster.handle()], || {
         cluster.crash(cluster.leader());
         Duration::ZERO
@@ -66,7 +52,7 @@ fn a_failover_keeps_the_quiet_time() {
 #[test]
 fn a_restart_of_all_servers_loses_only_the_outage() {
     for nodes in [1, 3] {
-        let cluster = Cluster::new(nodes, Clock::default);
+        let cluster = Cluster::new(nodes, Probe::default);
         assert_keep_time(&cluster, &[cluster.handle()], || lose_power(&cluster));
     }
 }
@@ -77,7 +63,7 @@ fn idle_groups_keep_their_time() {
     for (hosts, groups) in [(1, 60), (3, 6)] {
         let names = move || (0..groups).map(|number| format!("clock {number}"));
         let cluster = ClusterBuilder::new(hosts).start_with_groups(move |host| {
-            names().try_for_each(|name| host.group(name, Clock).map(drop))
+            names().try_for_each(|name| host.group(name, Probe::default()).map(drop))
         });
         let client = cluster.runtime();
         let clocks: Vec<_> = names().map(|name| client.handle(&name).unwrap()).collect();

@@ -18,18 +18,18 @@ const METHODS: [&str; 9] = [
 
 /// Panics in the method that its commands and queries name.
 #[derive(Default, Serialize, Deserialize)]
-struct Fragile<const VERSION: u32 = 2>(String);
+struct Fragile(String);
 
 fn panic_if(name: &str, method: &str) {
     assert_ne!(name, method, "planted");
 }
 
-impl<const VERSION: u32> Machine for Fragile<VERSION> {
+impl Machine for Fragile {
     type Command = String;
     type Reply = ();
     type Query = String;
     type Answer = ();
-    const VERSION: u32 = VERSION;
+    const VERSION: u32 = 2;
 
     fn apply(&mut self, _: &Applying, name: String) {
         panic_if(&name, "apply");
@@ -72,18 +72,13 @@ impl<const VERSION: u32> Machine for Fragile<VERSION> {
     fn replicated_tick(&mut self, _: &Applying) {
         panic_if(&self.0, "replicated_tick");
     }
-
-    fn to_older(&self, _: u32) -> Option<Vec<u8>> {
-        panic_if(&self.0, "to_older");
-        None
-    }
 }
 
 #[test]
 fn a_panic_names_its_method_and_its_place() {
-    for method in METHODS {
+    for method in sample(METHODS) {
         let name = || Just(method.to_owned());
-        let simulation = Simulation::new(<Fragile>::default).commands(name()).queries(name());
+        let simulation = Simulation::new(Fragile::default).commands(name()).queries(name());
         let text = panic_of(|| simulation.check(0..2));
         assert_has(&text, &[&format!("`{method}` panics at"), "callbacks.rs", "planted"]);
         assert!(!text.contains("the cluster fails"), "{text}");
@@ -92,9 +87,8 @@ fn a_panic_names_its_method_and_its_place() {
 
 #[test]
 fn a_panic_in_to_older_is_found_in_an_upgrade() {
-    let simulation = Simulation::new(<Fragile>::default).upgrade_from(Fragile::<1>::default);
-    let text = panic_of(|| simulation.commands(Just("to_older".to_owned())).check(0..2));
-    assert_has(&text, &["`to_older` panics at", "callbacks.rs", "planted"]);
+    let text = panic_of(|| upgrade(PANICS_IN_TO_OLDER, 0..2));
+    assert_has(&text, &["`to_older` panics at", "simulation.rs", "planted"]);
 }
 
 #[test]

@@ -2,9 +2,6 @@
 
 use super::*;
 
-const SECOND_NS: u64 = 1_000_000_000;
-const DAY_NS: u64 = 24 * 3_600 * SECOND_NS;
-
 /// The first command starts a timer that fires `limit` times.
 #[derive(Serialize, Deserialize)]
 struct Timer {
@@ -40,7 +37,7 @@ fn timer(period_ns: u64, limit: u64) -> Simulation<Timer> {
 #[test]
 fn a_deadline_of_minutes_days_or_years_is_reached_and_can_be_replayed() {
     let periods = [(900 * SECOND_NS, "15 min"), (3 * DAY_NS, "3 days"), (3_650 * DAY_NS, "3650")];
-    for (period_ns, shown) in periods {
+    for (period_ns, shown) in sample(periods) {
         let simulation = timer(period_ns, 1).invariant(|timer| timer.fired == 0);
         let text = panic_of(|| simulation.check(0..1));
         assert_has(&text, &["2. until index", shown, "each deadline Then the invariant"]);
@@ -62,31 +59,14 @@ fn commands_follow_a_distant_deadline() {
 
 #[test]
 fn a_timer_that_repeats_forever_or_is_never_due_passes() {
-    timer(60 * SECOND_NS, u64::MAX).check(PASSING_SEEDS);
-    timer(u64::MAX, 1).invariant(|timer| timer.fired == 0).check(0..1);
+    let never_due = timer(u64::MAX, 1).invariant(|timer| timer.fired == 0);
+    for simulation in sample([timer(60 * SECOND_NS, u64::MAX), never_due]) {
+        simulation.check(PASSING_SEEDS);
+    }
 }
 
 #[test]
 fn a_deadline_that_the_snapshot_omits_is_found() {
-    #[derive(Default, Serialize, Deserialize)]
-    struct Hold {
-        #[serde(skip)]
-        until_ns: Option<u64>,
-    }
-    machine!(
-        Hold,
-        |hold, at, _| {
-            hold.until_ns = Some(at.now_ns + DAY_NS);
-            0
-        },
-        fn replicated_deadline_ns(&self) -> Option<u64> {
-            self.until_ns
-        },
-        fn replicated_tick(&mut self, _: &Applying) {
-            self.until_ns = None;
-        }
-    );
-
-    let text = panic_of(|| Simulation::new(Hold::default).commands(Just(0)).check(0..1));
+    let text = panic_of(|| Simulation::new(Forgetful::default).commands(Just(HOLD)).check(0..1));
     assert_has(&text, &["does not restore", "their deadlines differ"]);
 }

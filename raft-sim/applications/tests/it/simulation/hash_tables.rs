@@ -43,6 +43,7 @@ fn hash_tables_in_every_type_pass() {
 }
 
 #[test]
+#[cfg(feature = "slow-tests")]
 fn a_failure_with_hash_tables_has_the_same_report_and_file_every_time() {
     let fail = || {
         let simulation = stock().invariant(|stock| stock.amounts.len() < 8);
@@ -62,20 +63,8 @@ fn a_list_in_the_order_of_a_hash_map_is_explained() {
 
 #[test]
 fn an_omitted_field_is_named_next_to_a_hash_map() {
-    #[derive(Debug, Default, Serialize, Deserialize)]
-    struct Visits {
-        pages: HashSet<u64>,
-        #[serde(skip)]
-        total: u64,
-    }
-    machine!(Visits, |visits, _, _| {
-        visits.pages.extend(0..20);
-        visits.total += 1;
-        visits.total
-    });
-
-    let simulation = Simulation::new(Visits::default).commands(Just(0)).debug_state();
-    assert_has(&panic_of(|| simulation.check(0..1)), &["turns `total: 1` into `total: 0`"]);
+    let simulation = Simulation::new(Forgetful::default).commands(Just(VISIT)).debug_state();
+    assert_has(&panic_of(|| simulation.check(0..1)), &["turns `issued: 1` into `issued: 0`"]);
 }
 
 /// A set with a format of its own. If `is_listed`, snapshots hold a list in the set's order, which

@@ -172,10 +172,10 @@ fn a_cluster_reopens_the_database_of_each_server() {
 #[test]
 fn each_mistake_is_explained_and_its_replay_passes_after_the_fix() {
     let advice = [
+        (Flaw::WritesThrough, "reached the database without a commit"),
         (Flaw::ForgetsCheckpoint, "`commit` must store the checkpoint"),
         (Flaw::KeepsCheckpointInMemory, "`commit` must store the checkpoint"),
         (Flaw::CommitsWithoutTotal, "`commit` must store every change"),
-        (Flaw::WritesThrough, "reached the database without a commit"),
         (Flaw::ExportsOpenTransaction, "as of the latest commit"),
         (Flaw::ExportsLazily, "as of the latest commit"),
         (Flaw::ExportsWithoutTotal, "leaves out a part of the state"),
@@ -183,7 +183,7 @@ fn each_mistake_is_explained_and_its_replay_passes_after_the_fix() {
         (Flaw::ImportWritesThrough, "`import` must work in the open transaction"),
         (Flaw::RejectsWithError, "Return an error only if the database"),
     ];
-    for (flaw, advice) in advice {
+    for (flaw, advice) in sample(advice) {
         let text = panic_of(|| votes::<1>(flaw).check(0..1));
         assert_has(&text, &[advice]);
         assert!(!text.contains(" 5. "), "{text}");
@@ -196,6 +196,7 @@ fn each_mistake_is_explained_and_its_replay_passes_after_the_fix() {
 }
 
 #[test]
+#[cfg(feature = "slow-tests")]
 fn an_upgrade_opens_the_database_of_the_old_code() {
     let open_old = |directory: &Path| Votes::<1>::open(directory, Flaw::None);
     votes::<2>(Flaw::None).upgrade_from_disk(open_old).check(PASSING_SEEDS);
