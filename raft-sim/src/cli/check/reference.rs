@@ -54,8 +54,13 @@ pub(super) fn run(args: &CheckArgs, runs: u64) -> Result<Exit, CliError> {
     let interrupt = Interrupt::listen();
     let watch = Stopwatch::start();
 
-    // First compare all small register histories exhaustively.
-    let ops_max = if runs >= EXHAUSTIVE_FROM { 5 } else { 4 };
+    // First compare all small register histories exhaustively. Each further operation multiplies the
+    // time, so the depth follows the size of the request.
+    let ops_max = match runs {
+        0..BATCH => 3,
+        BATCH..EXHAUSTIVE_FROM => 4,
+        _ => 5,
+    };
     let exhaustive = every_register_history(ops_max);
     if !args.output.json
         && let Ok(tally) = &exhaustive
