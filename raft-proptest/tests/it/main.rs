@@ -4,8 +4,8 @@
 //! another seed and `PROPTEST_CASES` to change the number of cases. A failing case is saved in
 //! `proptest-regressions` and runs first from then on.
 //!
-//! The property tests run a quarter of their cases unless `FULL_SIZE` is set, which
-//! `.ci/nightly/properties` does.
+//! The property tests run a quarter of their cases, and the slowest tests of stores crash at a sample
+//! of their steps, unless `FULL_SIZE` is set, which `.ci/nightly/properties` does.
 
 use proptest::test_runner::{Config, FileFailurePersistence, RngSeed};
 
@@ -31,6 +31,12 @@ fn is_full_size() -> bool {
 /// Returns the number of cases to run for a test that has `cases` at its full size.
 fn sized(cases: u32) -> u32 {
     if is_full_size() { cases } else { cases / 4 }
+}
+
+/// Returns the numbers of disk operations after which a slow test cuts the power: all at the full
+/// size, and otherwise every seventh.
+fn crash_points() -> impl Iterator<Item = u32> {
+    (0..).step_by(if is_full_size() { 1 } else { 7 })
 }
 
 /// Returns the lower bound for a count that must reach `count` at the full size. The bound shrinks

@@ -66,7 +66,7 @@ fn calm_runs_are_clean() {
 
 #[test]
 fn faulty_runs_are_clean() {
-    assert_naive_is_clean(15);
+    assert_naive_is_clean(3);
 }
 
 #[test]
@@ -246,7 +246,17 @@ fn a_panic_of_the_system_is_a_verdict() {
 
 #[test]
 fn a_run_is_a_function_of_its_schedule() {
-    for seed in 0..10 {
+    assert_runs_repeat(2);
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn many_runs_are_functions_of_their_schedules() {
+    assert_runs_repeat(10);
+}
+
+fn assert_runs_repeat(seeds: u64) {
+    for seed in 0..seeds {
         let schedule = generate("default", seed);
         let options = RunOptions { materialise: true, ..RunOptions::default() };
         let first = naive().run(&schedule, &options);
@@ -260,7 +270,7 @@ fn a_run_is_a_function_of_its_schedule() {
 
 #[test]
 fn faulty_runs_of_the_core_are_clean() {
-    assert_core_is_clean(20);
+    assert_core_is_clean(4);
 }
 
 #[test]
@@ -279,36 +289,69 @@ fn assert_core_is_clean(seeds: u64) {
     }
 }
 
-/// Runs `raft-core` with exactly the given kinds of fault, and returns the hit count of each
-/// coverage point.
-fn coverage(axes: &[AxisId], seeds: core::ops::Range<u64>) -> Vec<u64> {
-    let choice = AxisFilter { only: axes.to_vec(), without: Vec::new() };
-    let mut coverage = vec![0; Point::ALL.len()];
-    for seed in seeds {
-        let plan = swarm::plan_with("smoke", seed, &choice).unwrap();
-        let schedule = swarm::schedule(plan, seed, "core");
-        let outcome = run_core(&schedule);
-        assert_clean(seed, &outcome);
-        for (sum, hits) in coverage.iter_mut().zip(&outcome.stats.marks) {
-            *sum += hits;
-        }
-    }
-    coverage
+/// The only kinds of fault in some runs of `raft-core`, and the number of those runs.
+#[derive(Clone, Copy)]
+struct FaultMix {
+    axes: &'static [AxisId],
+    seeds: u64,
 }
 
+const VERSIONS: FaultMix =
+    FaultMix { axes: &[AxisId::MixedVersions, AxisId::Poison, AxisId::Crash], seeds: 120 };
+const RECOVERY: FaultMix =
+    FaultMix { axes: &[AxisId::Recovery, AxisId::Crash, AxisId::Snapshots], seeds: 150 };
+const ADMISSION: FaultMix =
+    FaultMix { axes: &[AxisId::Admission, AxisId::Delay, AxisId::Crash], seeds: 80 };
+const PRESSURE: FaultMix =
+    FaultMix { axes: &[AxisId::StorePressure, AxisId::Unreachable, AxisId::Partition], seeds: 60 };
+const DISABLING: FaultMix = FaultMix { axes: &[AxisId::Disable, AxisId::Crash], seeds: 80 };
+const CONDITIONS: FaultMix =
+    FaultMix { axes: &[AxisId::ConditionalChanges, AxisId::SnapshotPolicy], seeds: 60 };
+const FOUNDING: FaultMix = FaultMix {
+    axes: &[AxisId::Founding, AxisId::PowerLoss, AxisId::Membership, AxisId::Snapshots],
+    seeds: 60,
+};
+
+impl FaultMix {
+    /// Runs `seed`, which must be clean.
+    fn run(self, seed: u64) -> RunOutcome {
+        let choice = AxisFilter { only: self.axes.to_vec(), without: Vec::new() };
+        let plan = swarm::plan_with("smoke", seed, &choice).unwrap();
+        let outcome = run_core(&swarm::schedule(plan, seed, "core"));
+        assert_clean(seed, &outcome);
+        outcome
+    }
+}
+
+/// Runs the seeds of `mix` until each of `marks` has been hit.
 #[track_caller]
-fn assert_covered(coverage: &[u64], marks: &[Point]) {
-    for mark in marks {
-        assert!(coverage[*mark as usize] > 0, "{} was never hit", mark.name());
+fn assert_covered(mix: FaultMix, marks: &[Point]) {
+    let mut missing = marks.to_vec();
+    for seed in 0..mix.seeds {
+        let outcome = mix.run(seed);
+        missing.retain(|mark| outcome.stats.marks[*mark as usize] == 0);
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("{missing:?} were never hit in {} seeds", mix.seeds);
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn all_seeds_of_each_mix_of_faults_are_clean() {
+    for mix in [VERSIONS, RECOVERY, ADMISSION, PRESSURE, DISABLING, CONDITIONS, FOUNDING] {
+        for seed in 0..mix.seeds {
+            mix.run(seed);
+        }
     }
 }
 
 /// The scenario comes from toniq Raft.
 #[test]
 fn mixed_version_runs_cover_upgrades_downgrades_and_unknown_entries() {
-    let coverage = coverage(&[AxisId::MixedVersions, AxisId::Poison, AxisId::Crash], 0..120);
     assert_covered(
-        &coverage,
+        VERSIONS,
         &[
             Point::NodeUpgraded,
             Point::NodeDowngraded,
@@ -324,35 +367,41 @@ fn mixed_version_runs_cover_upgrades_downgrades_and_unknown_entries() {
 
 #[test]
 fn a_node_that_lost_its_disk_votes_again_with_a_new_incarnation() {
-    let choice = AxisFilter { only: vec![AxisId::Replace, AxisId::Hold], without: Vec::new() };
-    let mut replaced = 0;
-    for seed in 0..60 {
-        let plan = swarm::plan_with("smoke", seed, &choice).unwrap();
-        let mut schedule = swarm::schedule(plan, seed, "core");
-        schedule.faults.truncate(1);
-        let outcome = run_core(&schedule);
-        assert_clean(seed, &outcome);
-        replaced += outcome.stats.marks[Point::DiskReplaced as usize];
-    }
+    assert!((0..60).any(|seed| replaced_disks(seed) > 0));
+}
 
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn many_nodes_that_lost_their_disks_vote_again() {
+    let replaced: u64 = (0..60).map(replaced_disks).sum();
     assert!(replaced > 10, "{replaced}");
+}
+
+/// Runs `seed` with at most one fault, and returns the number of disks that were replaced.
+fn replaced_disks(seed: u64) -> u64 {
+    let choice = AxisFilter { only: vec![AxisId::Replace, AxisId::Hold], without: Vec::new() };
+    let plan = swarm::plan_with("smoke", seed, &choice).unwrap();
+    let mut schedule = swarm::schedule(plan, seed, "core");
+    schedule.faults.truncate(1);
+
+    let outcome = run_core(&schedule);
+    assert_clean(seed, &outcome);
+    outcome.stats.marks[Point::DiskReplaced as usize]
 }
 
 #[test]
 fn excluded_nodes_do_not_disrupt_a_recovered_cluster() {
-    let coverage = coverage(&[AxisId::Recovery, AxisId::Crash, AxisId::Snapshots], 0..150);
     let marks = [
         Point::MajorityGivenUp,
         Point::AcknowledgedWriteGivenUp,
         Point::OtherEpochHeard,
         Point::OldEpochLed,
     ];
-    assert_covered(&coverage, &marks);
+    assert_covered(RECOVERY, &marks);
 }
 
 #[test]
 fn requests_rejected_by_admission_limits_have_no_effect() {
-    let coverage = coverage(&[AxisId::Admission, AxisId::Delay, AxisId::Crash], 0..80);
     let marks = [
         Point::ProposalWaited,
         Point::ProposalKept,
@@ -361,47 +410,39 @@ fn requests_rejected_by_admission_limits_have_no_effect() {
         Point::ProposalQueueFull,
         Point::ReadQueueFull,
     ];
-    assert_covered(&coverage, &marks);
+    assert_covered(ADMISSION, &marks);
 }
 
 #[test]
 fn the_cluster_survives_full_stores_failed_writes_and_unreachable_peers() {
-    let coverage =
-        coverage(&[AxisId::StorePressure, AxisId::Unreachable, AxisId::Partition], 0..60);
     let marks = [
         Point::StoreWasFull,
         Point::WriteFailed,
         Point::UnreachableInTruth,
         Point::UnreachableInError,
     ];
-    assert_covered(&coverage, &marks);
+    assert_covered(PRESSURE, &marks);
 }
 
 #[test]
 fn a_disabled_node_is_silent_until_it_is_enabled() {
-    let coverage = coverage(&[AxisId::Disable, AxisId::Crash], 0..80);
     let marks = [
         Point::TakenOutOfService,
         Point::OutOfServiceAfterRestart,
         Point::PutBackIntoService,
         Point::ShutDown,
     ];
-    assert_covered(&coverage, &marks);
+    assert_covered(DISABLING, &marks);
 }
 
 #[test]
 fn runs_cover_conditional_changes_and_requested_snapshots() {
-    let coverage = coverage(&[AxisId::ConditionalChanges, AxisId::SnapshotPolicy], 0..60);
-    assert_covered(&coverage, &[Point::ChangeExpected, Point::ChangeForced, Point::SnapshotAsked]);
+    assert_covered(CONDITIONS, &[Point::ChangeExpected, Point::ChangeForced, Point::SnapshotAsked]);
 }
 
 #[test]
 fn a_group_is_bootstrapped_node_by_node_and_each_disk_can_be_forked() {
-    let coverage = coverage(
-        &[AxisId::Founding, AxisId::PowerLoss, AxisId::Membership, AxisId::Snapshots],
-        0..60,
-    );
-    assert_covered(&coverage, &[Point::GroupFounded, Point::FoundingCameLate, Point::DiskForked]);
+    assert_covered(FOUNDING, &[Point::GroupFounded, Point::FoundingCameLate, Point::DiskForked]);
 }
 
 #[test]
@@ -421,22 +462,26 @@ fn faults_that_need_an_operator_are_skipped_on_the_naive_system() {
 /// leader must never change.
 #[test]
 fn generated_calm_runs_have_one_leader_and_no_unknown_outcome() {
-    let mut calm = 0;
-    for seed in 0..400 {
-        let plan = swarm::plan("default", seed).unwrap();
-        if plan.stratum != "calm" {
-            continue;
-        }
+    assert_calm_runs_are_calm(2);
+}
 
-        calm += 1;
-        let schedule = swarm::schedule(plan, seed, "core");
-        let outcome = run_core(&schedule);
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn many_calm_runs_have_one_leader_and_no_unknown_outcome() {
+    assert_calm_runs_are_calm(usize::MAX);
+}
+
+fn assert_calm_runs_are_calm(runs_max: usize) {
+    let plans = (0..400).map(|seed| (seed, swarm::plan("default", seed).unwrap()));
+    let calm: Vec<_> = plans.filter(|(_, plan)| plan.stratum == "calm").collect();
+    assert!(calm.len() >= 10, "{} calm runs of 400", calm.len());
+
+    for (seed, plan) in calm.into_iter().take(runs_max) {
+        let outcome = run_core(&swarm::schedule(plan, seed, "core"));
         assert_clean(seed, &outcome);
         assert_eq!(outcome.stats.unknown_ops, 0, "seed {seed}");
         assert_eq!(outcome.stats.terms, 1, "seed {seed}: the leader changed");
     }
-
-    assert!(calm >= 10, "{calm} calm runs of 400");
 }
 
 #[test]

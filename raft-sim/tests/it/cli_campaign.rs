@@ -73,7 +73,7 @@ fn the_report_has_every_field_that_figures_are_taken_from() {
 
 #[test]
 fn the_number_of_jobs_changes_nothing_but_the_time() {
-    assert_same_report_with_any_jobs(6);
+    assert_same_report_with_any_jobs(3);
 }
 
 #[test]

@@ -172,7 +172,7 @@ fn the_doctor_compares_processes() {
 #[test]
 fn selftest_names_the_oracle_that_caught_each_bug() {
     let dir = tempfile::tempdir().unwrap();
-    let ran = run(dir.path(), "selftest half-is-majority commit-regress --json");
+    let ran = run(dir.path(), "selftest half-is-majority commit-regress --runs 6 --json");
     assert_eq!(ran.code, Some(0), "{ran:?}");
     let value = ran.json();
     assert_eq!(at(&value, "/bugs").as_array().unwrap().len(), 2);

@@ -336,7 +336,17 @@ fn check_stdin(content: &[u8]) -> String {
 
 #[test]
 fn encodings_line_ends_and_packing_change_nothing() {
-    for name in samples() {
+    assert_encodings_change_nothing(samples().into_iter().step_by(8));
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn encodings_line_ends_and_packing_change_nothing_in_any_sample() {
+    assert_encodings_change_nothing(samples());
+}
+
+fn assert_encodings_change_nothing(names: impl IntoIterator<Item = String>) {
+    for name in names {
         let text = fs::read_to_string(samples_dir().join(&name)).unwrap();
         let clean = check_stdin(text.as_bytes());
         let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();

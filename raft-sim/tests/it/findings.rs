@@ -56,12 +56,22 @@ fn failures_to_recover_get_a_fingerprint_for_each_cause() {
 
 #[test]
 fn failing_seeds_of_one_bug_are_one_finding_and_two_bugs_are_two() {
+    assert_one_finding_for_each_bug(2);
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn many_failing_seeds_of_one_bug_are_one_finding() {
+    assert_one_finding_for_each_bug(12);
+}
+
+fn assert_one_finding_for_each_bug(failures: u64) {
     // These are two different queue overflows under one invariant, a panic, and a wrong reply to a
     // client.
     let bugs = [Bug::KeptWithoutLimit, Bug::RequestsStayOpen, Bug::Panics, Bug::CommandGarbled];
     let mut mixed = BTreeMap::new();
     for (at, bug) in bugs.into_iter().enumerate() {
-        let found = causes(bug, 12);
+        let found = causes(bug, failures);
         assert_eq!(found.len(), 1, "{}: {found:?}", bug.system());
         mixed.extend(found);
         assert_eq!(mixed.len(), at + 1, "{}: {mixed:?}", bug.system());
@@ -177,7 +187,7 @@ fn junit_does_not_pass_a_rule_whose_violation_is_counted_under_its_twin() {
 fn symptoms_of_one_bug_are_listed_with_their_ids_and_count_once() {
     let dir = tempfile::tempdir().unwrap();
     // The rule for the step itself would report every failure.
-    let flags = "--profile default --without-oracle truncate-on-conflict --runs 60 --out out";
+    let flags = "--profile default --without-oracle truncate-on-conflict --seeds 5..8 --out out";
     let ran = run(dir.path(), &format!("fuzz --system naive+truncate-on-stale {flags}"));
     let report = fs::read(dir.path().join("out/report.json")).unwrap();
     let report: Value = raft_json::from_slice(&report).unwrap();
@@ -192,7 +202,7 @@ fn symptoms_of_one_bug_are_listed_with_their_ids_and_count_once() {
     assert!(others > 0, "all of them broke one rule");
 
     let headline = ran.out.lines().find(|line| line.starts_with("BROKEN")).unwrap();
-    assert!(headline.starts_with(&format!("BROKEN: in {own} of 60 runs, ")), "{headline}");
+    assert!(headline.starts_with(&format!("BROKEN: in {own} of 3 runs, ")), "{headline}");
     assert!(
         headline.ends_with(&format!("; the same cause broke other rules in {others} more.")),
         "{headline}"

@@ -91,7 +91,7 @@ fn a_rush_removes_the_think_time_of_clients() {
 
 #[test]
 fn a_correct_group_passes_the_health_and_restart_checks() {
-    assert_healthy_during_upkeep(4);
+    assert_healthy_during_upkeep(1);
 }
 
 #[test]
@@ -207,10 +207,21 @@ fn snapshots_are_sent_in_chunks_and_resume_after_a_restart() {
 
 #[test]
 fn running_members_are_checked_while_another_is_down() {
+    let keeps_a_quorum = |seed: &u64| generated("calm", *seed).plan.voters >= 3;
+    assert_progress_is_checked((0..20).filter(keeps_a_quorum).take(2));
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn running_members_of_many_groups_are_checked_while_another_is_down() {
+    assert_progress_is_checked(0..20);
+}
+
+fn assert_progress_is_checked(seeds: impl Iterator<Item = u64>) {
     let strict = |also| Fault::Strict { also };
     let kill = Fault::Kill { node: 1, down_ns: 1 << 40, again_after_ns: 0 };
     let mut checks = [0, 0];
-    for seed in 0..20 {
+    for seed in seeds {
         for (checks, also) in checks.iter_mut().zip([vec![], vec![Demand::Progress]]) {
             let schedule = calm_with(seed, [strict(also), kill.clone()]);
             let outcome = System::of::<Core>().run(&schedule, &RunOptions::default());

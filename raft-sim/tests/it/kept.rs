@@ -155,7 +155,7 @@ fn a_corpus_grows_replays_and_reports_its_coverage() {
 
     // A variant that can never elect a new leader reaches fewer coverage points and fails.
     let worse = fuzz.replace("naive", "naive+sticky-for-ever");
-    let ran = run(dir.path(), &format!("{worse} --seeds 0..0 --no-vacuity-gate"));
+    let ran = run(dir.path(), &format!("{worse} --seeds 0..0 --no-vacuity-gate --shrink-events 0"));
     assert_eq!(ran.code, Some(1), "{ran:?}");
     let report = ran.json();
     assert!(count_at(&report, "/corpus/reached") < count_at(&report, "/corpus/kept_for"));

@@ -13,8 +13,8 @@ use raft_sim::{
 
 use crate::python;
 
-fn run(system: &System, seed: u64) -> RunOutcome {
-    let plan = swarm::plan("default", seed).unwrap();
+fn run(system: &System, profile: &str, seed: u64) -> RunOutcome {
+    let plan = swarm::plan(profile, seed).unwrap();
     system.run(&swarm::schedule(plan, seed, system.name), &RunOptions::default())
 }
 
@@ -30,20 +30,20 @@ fn toy(flags: &str) -> Option<System> {
 
 #[test]
 fn a_core_in_another_language_runs_like_any_other() {
-    assert_toy_passes_and_repeats(1);
+    assert_toy_passes_and_repeats("smoke", 1);
 }
 
 #[test]
 #[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn a_core_in_another_language_passes_several_seeds() {
-    assert_toy_passes_and_repeats(4);
+    assert_toy_passes_and_repeats("default", 4);
 }
 
-fn assert_toy_passes_and_repeats(seeds: u64) {
+fn assert_toy_passes_and_repeats(profile: &str, seeds: u64) {
     let Some(correct) = toy("") else { return };
     for seed in 0..seeds {
-        let first = run(&correct, seed);
-        let second = run(&correct, seed);
+        let first = run(&correct, profile, seed);
+        let second = run(&correct, profile, seed);
         assert!(matches!(first.verdict, Verdict::Clean | Verdict::Excused(_)), "{first:?}");
         assert_eq!(first.digest, second.digest, "seed {seed}");
     }
@@ -52,7 +52,7 @@ fn assert_toy_passes_and_repeats(seeds: u64) {
 #[test]
 fn the_planted_bug_of_a_core_in_another_language_is_found() {
     let Some(careless) = toy("--careless") else { return };
-    let Verdict::Violation(found) = run(&careless, 16).verdict else {
+    let Verdict::Violation(found) = run(&careless, "default", 16).verdict else {
         panic!("the planted bug was not found")
     };
     assert_eq!(found.rule.group(), Rule::LeaderCompleteness);
@@ -72,14 +72,14 @@ fn edited_toy(directory: &Path, old: &str, new: &str) -> Option<System> {
     Some(pipe::system(&format!("python3 '{}'", file.display())).unwrap())
 }
 
-/// Asserts that `seeds` seeds pass on the Python example with `old` replaced by `new`.
+/// Asserts that `seeds` seeds of `profile` pass on the Python example with `old` replaced by `new`.
 #[track_caller]
-fn assert_edit_is_lawful((old, new): (&str, &str), seeds: u64) {
+fn assert_edit_is_lawful((old, new): (&str, &str), profile: &str, seeds: u64) {
     let directory = tempfile::tempdir().unwrap();
     let Some(system) = edited_toy(directory.path(), old, new) else { return };
 
     for seed in 0..seeds {
-        let verdict = run(&system, seed).verdict;
+        let verdict = run(&system, profile, seed).verdict;
         assert!(matches!(verdict, Verdict::Clean | Verdict::Excused(_)), "{verdict:?}");
     }
 }
@@ -92,19 +92,19 @@ const REJECTION_WITH_END_OF_LOG: (&str, &str) = (
 
 #[test]
 fn a_reply_need_not_state_its_match_index() {
-    assert_edit_is_lawful(REPLY_WITHOUT_MATCH_INDEX, 1);
+    assert_edit_is_lawful(REPLY_WITHOUT_MATCH_INDEX, "smoke", 1);
 }
 
 #[test]
 fn the_rejection_of_an_outdated_append_may_state_an_entry_of_the_current_term() {
-    assert_edit_is_lawful(REJECTION_WITH_END_OF_LOG, 1);
+    assert_edit_is_lawful(REJECTION_WITH_END_OF_LOG, "smoke", 1);
 }
 
 #[test]
 #[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn lawful_variants_of_the_example_pass_several_seeds() {
-    assert_edit_is_lawful(REPLY_WITHOUT_MATCH_INDEX, 3);
-    assert_edit_is_lawful(REJECTION_WITH_END_OF_LOG, 3);
+    assert_edit_is_lawful(REPLY_WITHOUT_MATCH_INDEX, "default", 3);
+    assert_edit_is_lawful(REJECTION_WITH_END_OF_LOG, "default", 3);
 }
 
 /// Plants a bug that executes `action` first for each message of `kind` that meets `condition`, and
@@ -173,7 +173,7 @@ fn a_follower_must_not_store_an_outdated_append_that_it_rejects() {
 fn finding(then: &str) -> Violation {
     let hello = r#"{"raft_sim":1,"name":"bad","promises":[],"liberties":[]}"#;
     let command = format!(r#"sh -c 'echo "$0"; read line && {then}' '{hello}'"#);
-    match run(&pipe::system(&command).unwrap(), 0).verdict {
+    match run(&pipe::system(&command).unwrap(), "default", 0).verdict {
         Verdict::Violation(violation) => violation,
         other => panic!("{other:?}"),
     }

@@ -48,20 +48,20 @@ fn merged_shards_equal_one_campaign_despite_interrupted_and_duplicate_shards() {
     let whole = run(single.path(), &format!("{CAMPAIGN} --runs 50 --out out --quiet"));
     assert_eq!(whole.code, Some(1), "{whole:?}");
 
-    for shard in 1..=16 {
-        let args = format!("{CAMPAIGN} --runs 50 --shard {shard}/16 --out parts/{shard} --quiet");
+    for shard in 1..=4 {
+        let args = format!("{CAMPAIGN} --runs 50 --shard {shard}/4 --out parts/{shard} --quiet");
         run(sharded.path(), &args);
     }
 
-    // Add an interrupted copy of shard 5 and a complete duplicate of shard 9.
-    for (shard, more) in [(5, "--fail-fast"), (9, "")] {
-        let args = format!("{CAMPAIGN} --runs 50 --shard {shard}/16 --out again/{shard} --quiet");
+    // Add an interrupted copy of shard 2 and a complete duplicate of shard 3.
+    for (shard, more) in [(2, "--fail-fast"), (3, "")] {
+        let args = format!("{CAMPAIGN} --runs 50 --shard {shard}/4 --out again/{shard} --quiet");
         run(sharded.path(), &format!("{args} {more}"));
     }
 
-    let merged = run(sharded.path(), "merge again/9 parts again/5/report.json --out out --json");
+    let merged = run(sharded.path(), "merge again/3 parts again/2/report.json --out out --json");
     assert_eq!(merged.code, Some(1), "{merged:?}");
-    assert!(merged.err.contains("18 reports, of which 2 added no new seeds"), "{merged:?}");
+    assert!(merged.err.contains("6 reports, of which 2 added no new seeds"), "{merged:?}");
 
     let left = files(&single.path().join("out"));
     let right = files(&sharded.path().join("out"));

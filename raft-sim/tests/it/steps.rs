@@ -26,10 +26,20 @@ fn listed(system: &System, profile: &str, seed: u64) -> Schedule {
 /// The shrinker relies on this: whichever steps it removes, a violation is the system's fault.
 #[test]
 fn a_correct_system_passes_whichever_steps_are_removed() {
+    assert_any_steps_may_be_removed(1);
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn a_correct_system_passes_without_some_steps_of_several_seeds() {
+    assert_any_steps_may_be_removed(3);
+}
+
+fn assert_any_steps_may_be_removed(seeds: u64) {
     let core = System::of::<Core>();
     for (system, profile) in [(core, "default"), (core, "harsh"), (naive::systems()[0], "default")]
     {
-        for seed in 0..3 {
+        for seed in 0..seeds {
             let all = listed(&system, profile, seed);
             assert_eq!(read_schedule(write_schedule(&all).as_bytes()).unwrap(), all);
 

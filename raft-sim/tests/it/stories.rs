@@ -246,11 +246,12 @@ fn random_continuations_find_the_point_of_no_return() {
 #[test]
 fn the_steps_of_an_explanation_do_not_depend_on_the_wording_of_its_violation() {
     let options = RunOptions { trace: true, ..RunOptions::default() };
-    let bugs = ["naive+vote-cleared", "naive+apply-skips", "naive+ack-before-fsync"];
+    let failing_seeds =
+        [("naive+vote-cleared", 5), ("naive+apply-skips", 2), ("naive+ack-before-fsync", 0)];
 
-    for name in bugs {
+    for (name, first_seed) in failing_seeds {
         let system = raft_sim::systems().into_iter().find(|system| system.name == name).unwrap();
-        let mut failures = (0..100).filter_map(|seed| {
+        let mut failures = (first_seed..100).filter_map(|seed| {
             let schedule = swarm::schedule(swarm::plan("default", seed).unwrap(), seed, name);
             let outcome = system.run(&schedule, &options);
             let Verdict::Violation(violation) = outcome.verdict else { return None };
@@ -270,10 +271,20 @@ fn the_steps_of_an_explanation_do_not_depend_on_the_wording_of_its_violation() {
 
 #[test]
 fn logs_reconstructed_from_a_trace_agree_on_committed_entries() {
+    assert_reconstructed_logs_agree("smoke", &[3]);
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn logs_reconstructed_from_long_traces_agree_on_committed_entries() {
+    assert_reconstructed_logs_agree("default", &[3, 5, 8]);
+}
+
+fn assert_reconstructed_logs_agree(profile: &str, seeds: &[u64]) {
     let core = raft_sim::systems()[0];
     let options = RunOptions { trace: true, ..RunOptions::default() };
-    for seed in [3, 5, 8] {
-        let plan = swarm::plan("default", seed).unwrap();
+    for &seed in seeds {
+        let plan = swarm::plan(profile, seed).unwrap();
         let schedule = swarm::schedule(plan, seed, core.name);
         let outcome = core.run(&schedule, &options);
 

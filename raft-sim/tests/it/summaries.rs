@@ -59,6 +59,7 @@ fn a_known_finding_in_the_corpus_shows_in_every_report_and_after_a_merge() {
 }
 
 #[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn the_details_and_junit_list_a_rare_safety_violation_before_frequent_stalls() {
     let dir = tempfile::tempdir().unwrap();
     let fuzz = "fuzz --system naive+probe-stuck --profile harsh --runs 60 --shrink-events 0 \

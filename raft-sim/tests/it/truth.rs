@@ -180,9 +180,23 @@ fn check_sentences(trace: &Trace, name: &str, checked: &mut BTreeMap<&'static st
 
 #[test]
 fn every_sentence_is_true_and_a_correct_system_is_never_blamed() {
+    check_explanations(1, 1);
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn many_kinds_of_sentence_are_true() {
+    let checked = check_explanations(5, 2);
+    assert!(checked.len() >= 14, "too few kinds of claims occurred: {checked:?}");
+}
+
+/// Checks the explanations of the first seeds of the correct systems, and those of [`MISTAKES`].
+/// Returns the number of claims of each kind.
+fn check_explanations(core_seeds: u64, naive_seeds: u64) -> BTreeMap<&'static str, u64> {
     let mut checked = BTreeMap::new();
-    for (system, seeds) in [(raft_sim::systems()[0], 0..5), (Bug::None.as_system(), 0..2)] {
-        for seed in seeds {
+    let systems = [(raft_sim::systems()[0], core_seeds), (Bug::None.as_system(), naive_seeds)];
+    for (system, seeds) in systems {
+        for seed in 0..seeds {
             let (trace, _) = traced(&system, "smoke", seed);
             let name = format!("{} seed {seed}", system.name);
             check_sentences(&trace, &name, &mut checked);
@@ -194,7 +208,7 @@ fn every_sentence_is_true_and_a_correct_system_is_never_blamed() {
     for (bug, seed, _) in MISTAKES {
         check_sentences(&traced(&bug.as_system(), "smoke", *seed).0, bug.system(), &mut checked);
     }
-    assert!(checked.len() >= 14, "too few kinds of claims occurred: {checked:?}");
+    checked
 }
 
 /// Checks the page of `trace`, and counts the claims of each kind in `checked`.

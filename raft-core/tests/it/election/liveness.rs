@@ -470,9 +470,12 @@ fn a_member_that_keeps_up_like_the_voters_is_ready() {
         for envelope in in_flight {
             let _refused = rig.receive(envelope);
         }
+        if rig.voters_at(1).current.contains(&4) {
+            return;
+        }
     }
 
-    assert!(rig.voters_at(1).current.contains(&4), "{:?}", rig.node(1).peer_readiness(NodeId(4)));
+    panic!("n4 was not promoted: {:?}", rig.node(1).peer_readiness(NodeId(4)));
 }
 
 #[test]

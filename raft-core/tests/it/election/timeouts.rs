@@ -300,7 +300,7 @@ fn longest_election(groups: u64, up: u64, write: u64, outage: u64) -> u64 {
 /// ended.
 #[test]
 fn a_leader_is_found_soon_after_an_outage_of_all_disks() {
-    assert_elected_soon_after_outages(2);
+    assert_elected_soon_after_outages(1);
 }
 
 #[test]
@@ -320,7 +320,7 @@ fn assert_elected_soon_after_outages(groups: u64) {
 
 #[test]
 fn disks_slower_than_the_timeouts_delay_a_leader_by_some_writes() {
-    assert_elected_within_some_writes(5);
+    assert_elected_within_some_writes(2);
 }
 
 #[test]

@@ -248,7 +248,10 @@ fn clock_skew_expires_no_session() {
     for host in &mut world.hosts[..2] {
         host.up = false;
     }
-    world.wait(86_400 * SECOND);
+    for _ in 0..24 {
+        world.wait(SECOND);
+        world.now = world.now.plus(3_600 * SECOND);
+    }
     for host in &mut world.hosts[..2] {
         host.up = true;
     }

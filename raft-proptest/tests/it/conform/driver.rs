@@ -8,10 +8,11 @@ use raft_core::{
 };
 use raft_proptest::conform::{
     Disk, Kit, Promise, Result,
-    driver::{Driver, Letter, new_disk},
+    driver::{Driver, Letter, Step::*, new_disk, play},
 };
 
 use super::assert_caught;
+use crate::{is_full_size, sized};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Bug {
@@ -206,21 +207,31 @@ impl Driver for TestDriver {
     }
 }
 
-fn test(bug: Bug) -> raft_proptest::conform::Verdict {
-    Kit::default().driver(|id, disk, now| TestDriver::open(id, disk, now, bug))
-}
-
 #[test]
 fn a_correct_driver_passes() {
-    test(Bug::None).unwrap();
+    let kit = Kit::default().cases(sized(256));
+    kit.driver(|id, disk, now| TestDriver::open(id, disk, now, Bug::None)).unwrap();
 }
 
 #[test]
 fn each_driver_bug_violates_the_expected_guarantee() {
-    assert_caught(test(Bug::ReportsBeforeItSyncs), Promise::ReportedIsDurable, 2);
-    assert_caught(test(Bug::ReportsBeforeItExecutes), Promise::ReportedIsExecuted, 4);
-    assert_caught(test(Bug::AppliesOutOfOrder), Promise::AppliedInOrder, 4);
-    assert_caught(test(Bug::RepeatsAfterARestart), Promise::AppliedOnce, 4);
-    assert_caught(test(Bug::LeavesOutACommand), Promise::SameHistory, 8);
-    assert_caught(test(Bug::DropsAllVotes), Promise::GoesOn, 1);
+    let batch_then_crash = [Propose, Propose, Run(8), Crash(1, 0, 1)];
+    let apply_then_crash = [Propose, Run(12), Crash(1, 0, 1)];
+
+    for (bug, promise, steps, steps_max) in [
+        (Bug::ReportsBeforeItSyncs, Promise::ReportedIsDurable, &[Crash(1, 0, 0)][..], 2),
+        (Bug::ReportsBeforeItExecutes, Promise::ReportedIsExecuted, &[Propose], 4),
+        (Bug::AppliesOutOfOrder, Promise::AppliedInOrder, &batch_then_crash, 4),
+        (Bug::RepeatsAfterARestart, Promise::AppliedOnce, &apply_then_crash, 4),
+        (Bug::LeavesOutACommand, Promise::SameHistory, &batch_then_crash, 8),
+        (Bug::DropsAllVotes, Promise::GoesOn, &[Propose], 1),
+    ] {
+        let open = |id, disk, now| TestDriver::open(id, disk, now, bug);
+        assert_caught(play(open, steps), promise, steps_max);
+
+        // Finding and shrinking those steps takes seconds for each bug.
+        if is_full_size() || bug == Bug::ReportsBeforeItExecutes {
+            assert_caught(Kit::default().driver(open), promise, steps_max);
+        }
+    }
 }

@@ -168,7 +168,7 @@ impl Store for Files {
 
 #[test]
 fn a_correct_store_passes() {
-    Kit::default().cases(1_000).store(|disk| Log::open(disk, Bug::None)).unwrap();
+    Kit::default().cases(crate::sized(1_000)).store(|disk| Log::open(disk, Bug::None)).unwrap();
 }
 
 #[test]

@@ -35,7 +35,7 @@ fn tls_passes() -> Verdict {
     let nodes = [(tls("n1.pem"), ANY_PORT), (tls("n2.pem"), ANY_PORT)];
     let client = tls("client.pem");
 
-    Kit::default().cases(24).streams(|| Endpoints::new(nodes.clone(), client.clone()))
+    Kit::default().cases(crate::sized(24)).streams(|| Endpoints::new(nodes.clone(), client.clone()))
 }
 
 #[test]

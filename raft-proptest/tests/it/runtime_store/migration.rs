@@ -15,6 +15,7 @@ use raft_proptest::conform::Disk;
 use raft_runtime::store::StoreError;
 
 use super::{Contents, blank, contents, disk_with, open};
+use crate::crash_points;
 
 fn sample(name: &str) -> Contents {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/stores").join(name);
@@ -92,7 +93,7 @@ fn a_migration_can_crash_at_any_point() {
     {
         let expected = start(&disk_with(&files)).unwrap();
         for survival in 0..survivals {
-            for after in 0.. {
+            for after in crash_points() {
                 let disk = disk_with(&files);
                 disk.cut_power(after);
                 let is_done = start(&disk).is_ok();

@@ -17,6 +17,7 @@ use raft_runtime::{
 };
 
 use super::{Contents, contents, disk_with, open};
+use crate::crash_points;
 
 /// Returns the directories of n1 and n2 out of four servers. Only n2 has the second write. n1 uses
 /// redb, and n2 the file store.
@@ -92,7 +93,7 @@ fn check(disks: &[Disk; 2], recovery: &Recovery) {
 fn a_recovery_that_is_interrupted_at_any_step_can_be_repeated() {
     let files = survivors();
     for victim in 0..2 {
-        for step in 0.. {
+        for step in crash_points() {
             let disks = files.each_ref().map(disk_with);
             disks[victim].cut_power(step);
             let is_complete = recover(&disks).is_ok();

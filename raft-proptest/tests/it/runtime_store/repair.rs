@@ -6,6 +6,7 @@ use raft_proptest::conform::Disk;
 use raft_runtime::store::{Files, OpenStore, Redb, Storage, StorageOptions, StoreError};
 
 use super::{Contents, SEGMENT_BYTES, contents, disk_with, open, start};
+use crate::crash_points;
 
 const RECORD_BEFORE_REPAIR: &str = "before";
 const RECORD_AFTER_REPAIR: &str = "after";
@@ -72,10 +73,10 @@ fn assert_set_aside(disk: &Disk, original: &Contents, case: &str) {
     assert!(!files.contains_key(STALE_FILE), "{case}: {STALE_FILE} remains");
 }
 
-/// Crashes a repair of `original` at each disk operation in turn, until a repair completes.
+/// Crashes a repair of `original` at each of the [`crash_points`] in turn, until a repair completes.
 /// `survival` selects the unsynced writes that survive, as in [`Disk::crash`].
 fn crash_at_each_operation(kind: &dyn OpenStore, original: &Contents, survival: u64) {
-    for operations in 0.. {
+    for operations in crash_points() {
         let disk = disk_with(original);
         disk.cut_power(operations);
         let has_completed = repair(&disk).is_ok();

@@ -70,7 +70,8 @@ mod tests {
 
     fn calm_run() -> (Schedule, Vec<Line>) {
         let core = crate::systems()[0];
-        let schedule = swarm::schedule(swarm::plan("calm", 1).unwrap(), 1, core.name);
+        let mut schedule = swarm::schedule(swarm::plan("calm", 1).unwrap(), 1, core.name);
+        schedule.ops.retain(|op| op.number < 8);
         let options = RunOptions { trace: true, ..RunOptions::default() };
         let lines = core.run(&schedule, &options).trace;
         (schedule, lines)

@@ -13,7 +13,17 @@ use crate::{
 
 #[test]
 fn a_run_is_clean_and_repeats_exactly() {
-    let schedule = swarm::schedule(swarm::plan("runtime", 1).unwrap(), 1, "runtime");
+    assert_clean_and_repeatable("smoke");
+}
+
+#[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
+fn a_long_run_is_clean_and_repeats_exactly() {
+    assert_clean_and_repeatable("runtime");
+}
+
+fn assert_clean_and_repeatable(profile: &str) {
+    let schedule = swarm::schedule(swarm::plan(profile, 1).unwrap(), 1, "runtime");
     let first = system().run(&schedule, &RunOptions::default());
     assert_eq!(first.verdict, Verdict::Clean);
     assert!(first.stats.commits > 0);
@@ -24,6 +34,7 @@ fn a_run_is_clean_and_repeats_exactly() {
 
 /// In this run, all members move to other addresses while a server is joining.
 #[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn a_stranded_server_gets_new_addresses_and_every_call_has_an_end_in_the_trace() {
     let seed = 0x95b3d;
     let schedule = swarm::schedule(swarm::plan("groups", seed).unwrap(), seed, "runtime");

@@ -488,8 +488,11 @@ mod tests {
                 let a = plan(profile.name(), seed).unwrap();
                 assert_eq!(a, plan(profile.name(), seed).unwrap());
                 assert!(*profile != ProfileId::Calm || a.axes.is_empty());
-                assert_eq!(schedule(a.clone(), seed, "x"), schedule(a, seed, "x"));
             }
+
+            // A schedule takes much longer to generate than its plan.
+            let generate = || schedule(plan(profile.name(), 1).unwrap(), 1, "x");
+            assert_eq!(generate(), generate());
         }
     }
 

@@ -1,6 +1,8 @@
 //! Tests that the `default` profile exposes each planted bug and that the intended oracle catches
 //! it.
 
+use std::collections::BTreeSet;
+
 use super::{Bug, systems};
 use crate::{
     oracle::Rule,
@@ -9,7 +11,7 @@ use crate::{
     system::System,
 };
 
-/// The maximum number of seeds tried per bug.
+/// Each bug must be found by a seed below this one.
 const SEEDS: u64 = 250;
 
 fn schedule_of(system: &System, seed: u64) -> Schedule {
@@ -27,11 +29,24 @@ fn system_of(bug: Bug) -> System {
     systems()[bug as usize]
 }
 
-/// Returns the first seed in which the intended oracle catches `bug`.
-fn first_failing_seed(bug: Bug) -> u64 {
+/// Returns the seed at which the search for `bug` starts. The earlier seeds of a rare bug would only
+/// take time.
+const fn first_seed(bug: Bug) -> u64 {
+    match bug {
+        Bug::PrevCheckSkipped => 17,
+        Bug::ReadBeforeOwnTerm => 21,
+        Bug::HiddenCounter => 31,
+        Bug::LeaseFromArrival => 98,
+        Bug::PromiseBroken => 124,
+        _ => 0,
+    }
+}
+
+/// Returns a seed in which the intended oracle catches `bug`.
+fn failing_seed(bug: Bug) -> u64 {
     let system = system_of(bug);
     let oracle = bug.breaks().unwrap();
-    (0..SEEDS)
+    (first_seed(bug)..SEEDS)
         .find(|seed| {
             let outcome = system.run(&schedule_of(&system, *seed), &RunOptions::default());
             violated_oracle(&outcome) == Some(oracle)
@@ -43,20 +58,14 @@ fn first_failing_seed(bug: Bug) -> u64 {
 /// WARaft.
 #[test]
 fn every_bug_is_found_by_its_oracle_and_its_absence_is_clean() {
-    let naive = system_of(Bug::None);
-    for &bug in Bug::ALL {
-        if bug.breaks().is_none() {
-            continue;
-        }
+    // Many bugs share a seed.
+    let bugs = Bug::ALL.iter().filter(|bug| bug.breaks().is_some());
+    let seeds: BTreeSet<u64> = bugs.map(|bug| failing_seed(*bug)).collect();
 
-        let seed = first_failing_seed(bug);
+    let naive = system_of(Bug::None);
+    for seed in seeds {
         let outcome = naive.run(&schedule_of(&naive, seed), &RunOptions::default());
-        assert_eq!(
-            outcome.verdict,
-            Verdict::Clean,
-            "{} without the bug, seed {seed}",
-            bug.system()
-        );
+        assert_eq!(outcome.verdict, Verdict::Clean, "seed {seed} without a bug");
     }
 }
 
