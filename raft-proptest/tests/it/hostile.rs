@@ -17,7 +17,17 @@ use raft_proptest::{
     },
 };
 
-use crate::{at_least, config, rerun};
+use crate::{config, is_full_size, rerun};
+
+/// Returns the number by which these tests divide their cases once more below the full size, because
+/// each case has hundreds of moves.
+fn extra_divisor() -> u32 {
+    if is_full_size() { 1 } else { 4 }
+}
+
+fn at_least(count: u64) -> u64 {
+    crate::at_least(count) / u64::from(extra_divisor())
+}
 
 fn play(options: Options, boot: Boot, moves: &[Move]) -> Result<Rig, TestCaseError> {
     let mut rig = Rig::boot(options, boot).expect("a legal disk boots");
@@ -36,11 +46,12 @@ fn play(options: Options, boot: Boot, moves: &[Move]) -> Result<Rig, TestCaseErr
 fn play_all(cases: u32, moves: impl Strategy<Value = Vec<Move>>) -> Counts {
     let total = Cell::new(Counts::default());
     let inputs = (options(), boot(), moves);
-    let result = TestRunner::new(config(cases)).run(&inputs, |(options, boot, moves)| {
-        let rig = play(options, boot, &moves)?;
-        total.set(total.get().and(rig.counts()));
-        Ok(())
-    });
+    let result =
+        TestRunner::new(config(cases / extra_divisor())).run(&inputs, |(options, boot, moves)| {
+            let rig = play(options, boot, &moves)?;
+            total.set(total.get().and(rig.counts()));
+            Ok(())
+        });
 
     if let Err(failure) = result {
         panic!("{failure}\n{}", rerun("hostile"));

@@ -4,8 +4,8 @@
 //! another seed and `PROPTEST_CASES` to change the number of cases. A failing case is saved in
 //! `proptest-regressions` and runs first from then on.
 //!
-//! The property tests run a quarter of their cases, and the slowest tests of stores crash at a sample
-//! of their steps, unless `FULL_SIZE` is set, which `.ci/nightly/properties` does.
+//! The property tests run at most a quarter of their cases, and the slowest tests of stores crash at
+//! a sample of their steps, unless `FULL_SIZE` is set, as in `.ci/nightly/properties`.
 
 use proptest::test_runner::{Config, FileFailurePersistence, RngSeed};
 

@@ -9,10 +9,10 @@ use raft_proptest::{
     },
 };
 
-use crate::{config, rerun};
+use crate::{config, is_full_size, rerun};
 
 proptest! {
-    #![proptest_config(config(128))]
+    #![proptest_config(config(if is_full_size() { 128 } else { 32 }))]
 
     #[test]
     fn replaying_a_tape_reproduces_the_node(
