@@ -125,6 +125,7 @@ mod error;
 mod input;
 mod lifecycle;
 mod log;
+mod machine;
 mod membership;
 mod message;
 mod node;
@@ -143,6 +144,7 @@ mod snapshot;
 mod status;
 mod storage;
 pub mod types;
+mod watchdog;
 pub mod wire;
 
 pub use error::{

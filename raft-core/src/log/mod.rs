@@ -5,6 +5,7 @@
 //! the limits allow. The node fetches older entries from the driver with `ReadEntries`. Entries
 //! below the *base* position have been compacted, and not even their terms are known.
 
+pub(crate) mod committed;
 pub(crate) mod entries;
 pub(crate) mod entry;
 pub(crate) mod skips;

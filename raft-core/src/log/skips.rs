@@ -13,24 +13,25 @@ use crate::{
         cursor::{Cursor, put_u64},
         lazy::Lazy,
     },
+    error::ApplyFailure,
     types::LogIndex,
 };
 
 /// A skip entry in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Skip {
+struct Skip {
     /// The index of the skip entry itself.
-    pub(crate) at: LogIndex,
+    at: LogIndex,
     /// The index of the entry to be skipped.
-    pub(crate) target: LogIndex,
+    target: LogIndex,
     /// The digest that the target must have for the skip to apply.
-    pub(crate) digest: u64,
+    digest: u64,
     /// Whether the target was emitted to the state machine as skipped, in this boot or (according to
     /// the driver) in an earlier one. Also set once the state machine is past the skip.
-    pub(crate) honoured: bool,
+    honoured: bool,
     /// Whether the state machine is past both the target and the skip, so that the skip matters
     /// only to other nodes.
-    pub(crate) passed: bool,
+    passed: bool,
 }
 
 /// How the skips in the log affect the next entry to apply.
@@ -45,13 +46,160 @@ pub(crate) enum Lookahead {
     Skip(u64),
 }
 
+/// The progress of a node, from which follows what the committed skips require of it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Execution {
+    pub(crate) commit: LogIndex,
+    pub(crate) durable: LogIndex,
+    pub(crate) applied: LogIndex,
+    /// The index up to which entries count as applied without having been executed, as on a witness.
+    pub(crate) unexecuted_upto: LogIndex,
+    pub(crate) failure: Option<ApplyFailure>,
+}
+
+/// A committed skip of an entry that the state machine has already reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MissedSkip {
+    /// The state machine failed at this entry, and the skip is durable.
+    Failed(LogIndex),
+    /// The state machine has applied the entry `target`.
+    Applied { target: LogIndex, is_durable: bool },
+}
+
+impl Skip {
+    /// Returns whether the state machine has executed the target instead of skipping it.
+    fn was_executed(&self, applied: LogIndex, unexecuted_upto: LogIndex) -> bool {
+        !self.honoured && self.target <= applied && self.target > unexecuted_upto
+    }
+}
+
 /// The skip entries that may still be relevant, in log order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Skips {
-    pub(crate) known: Lazy<Vec<Skip>>,
+    known: Lazy<Vec<Skip>>,
 }
 
 impl Skips {
+    /// Records a skip of `target` that was appended at `at`. A skip must target an earlier entry, so
+    /// every node ignores any other.
+    pub(crate) fn on_appended(&mut self, at: LogIndex, target: LogIndex, digest: u64) {
+        if target < at {
+            self.known.push(Skip { at, target, digest, honoured: false, passed: false });
+        }
+    }
+
+    /// Records at boot a skip entry at `at` that the snapshot covers. The log after `base` may still
+    /// hold its target, which must not be sent to a peer.
+    pub(crate) fn recover_covered(&mut self, at: LogIndex, payload: &Bytes, base: LogIndex) {
+        if let Some((target, digest)) = decode_skip(payload.clone())
+            && base < target
+            && target < at
+        {
+            self.known.push(Skip { at, target, digest, honoured: true, passed: true });
+        }
+    }
+
+    /// Records at boot which decisions to skip an entry the state machine has already obeyed,
+    /// judging by its applied index and the driver's `skipped` list.
+    pub(crate) fn recover_honoured(&mut self, applied: LogIndex, skipped: &[LogIndex]) {
+        for skip in self.known.allocated().into_iter().flatten() {
+            // A state machine only gets past a skip entry if it obeyed that skip.
+            skip.honoured |= skip.at <= applied || skipped.contains(&skip.target);
+        }
+    }
+
+    /// Discards the skips at or above `from` after a log truncation.
+    pub(crate) fn truncate_from(&mut self, from: LogIndex) {
+        if let Some(known) = self.known.allocated() {
+            known.retain(|skip| skip.at < from);
+        }
+    }
+
+    /// Updates the skips when the snapshot at `index` replaces the state machine. The log starts
+    /// after `base`.
+    pub(crate) fn on_install(&mut self, index: LogIndex, base: LogIndex) {
+        let Some(known) = self.known.allocated() else { return };
+
+        // Keep a skip whose target is still in the log, so that the target is not sent to a peer. Also
+        // keep a skip that follows the snapshot, because a snapshot between the target and the skip
+        // includes the target's effects.
+        known.retain(|skip| skip.target > base || skip.at > index);
+        for skip in known.iter_mut().filter(|skip| skip.target <= index) {
+            skip.passed = skip.at <= index;
+            skip.honoured = skip.passed;
+        }
+    }
+
+    /// Returns the first committed skip whose target the state machine has failed at or applied.
+    pub(crate) fn first_missed(&self, execution: Execution) -> Option<MissedSkip> {
+        let Execution { commit, durable, applied, unexecuted_upto, failure } = execution;
+        for skip in self.known.iter().filter(|skip| skip.at <= commit && !skip.honoured) {
+            let is_durable = skip.at <= durable;
+            let is_target = |failure: ApplyFailure| {
+                failure.index == skip.target
+                    && failure.digest.is_none_or(|digest| digest == skip.digest)
+            };
+            if failure.is_some_and(is_target) && is_durable {
+                return Some(MissedSkip::Failed(skip.target));
+            }
+            if skip.was_executed(applied, unexecuted_upto) {
+                return Some(MissedSkip::Applied { target: skip.target, is_durable });
+            }
+        }
+        None
+    }
+
+    /// Returns whether the state machine has executed the target of any skip, committed or not.
+    pub(crate) fn any_executed(&self, applied: LogIndex, unexecuted_upto: LogIndex) -> bool {
+        self.known.iter().any(|skip| skip.was_executed(applied, unexecuted_upto))
+    }
+
+    /// Marks the committed skips that the state machine has passed. They matter only for peers that
+    /// might still be sent the target, so those whose target is compacted up to `base` are forgotten.
+    pub(crate) fn mark_passed(
+        &mut self,
+        commit: LogIndex,
+        emitted: LogIndex,
+        applied: LogIndex,
+        base: LogIndex,
+    ) {
+        let Some(known) = self.known.allocated() else { return };
+        for skip in known.iter_mut() {
+            let passed = skip.at <= commit && skip.target <= applied && skip.at <= emitted;
+            skip.passed |= passed;
+            skip.honoured |= passed;
+        }
+        known.retain(|skip| !skip.passed || skip.target > base);
+    }
+
+    /// Returns the index of the skip of the entry at `target` with this `digest`, if there is one.
+    pub(crate) fn find(&self, target: LogIndex, digest: u64) -> Option<LogIndex> {
+        self.known
+            .iter()
+            .find(|skip| skip.target == target && skip.digest == digest)
+            .map(|skip| skip.at)
+    }
+
+    /// Returns the index of the newest skip entry at or below `index`.
+    pub(crate) fn newest_upto(&self, index: LogIndex) -> Option<LogIndex> {
+        self.known.iter().map(|skip| skip.at).filter(|at| *at <= index).max()
+    }
+
+    /// Returns whether any skip is above `commit`.
+    pub(crate) fn any_pending(&self, commit: LogIndex) -> bool {
+        self.known.iter().any(|skip| skip.at > commit)
+    }
+
+    /// Returns whether a skip of the entry at `target` is above `commit`.
+    pub(crate) fn is_pending_for(&self, target: LogIndex, commit: LogIndex) -> bool {
+        self.known.iter().any(|skip| skip.target == target && skip.at > commit)
+    }
+
+    /// Returns the target of the first skip that straddles `index`, if that skip is above `commit`.
+    pub(crate) fn uncommitted_across(&self, index: LogIndex, commit: LogIndex) -> Option<LogIndex> {
+        self.straddling(index).filter(|skip| skip.at > commit).map(|skip| skip.target)
+    }
+
     /// Returns how the known skips affect the entry at `next` and those after it.
     pub(crate) fn lookahead(&self, next: LogIndex, commit: LogIndex) -> Lookahead {
         // The state machine may be executing an entry that has since been skipped. Wait for the
@@ -105,7 +253,7 @@ impl Skips {
     }
 
     /// Returns the first skip that follows `index` although its target does not.
-    pub(crate) fn straddling(&self, index: LogIndex) -> Option<&Skip> {
+    fn straddling(&self, index: LogIndex) -> Option<&Skip> {
         self.known.iter().find(|skip| skip.target <= index && index < skip.at)
     }
 

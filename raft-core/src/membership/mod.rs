@@ -8,9 +8,11 @@
 pub(crate) mod change;
 pub(crate) mod codec;
 pub(crate) mod configuration;
+pub(crate) mod gaps;
 pub(crate) mod guard;
 pub(crate) mod history;
 pub(crate) mod markers;
+pub(crate) mod own;
 pub(crate) mod pending;
 pub(crate) mod plan;
 pub(crate) mod quorum;

@@ -1,9 +1,18 @@
-//! The progress of pending membership changes, and their effect on this node's own status.
+//! The progress of pending membership changes.
 
 use alloc::vec::Vec;
 
 use crate::{
-    base::lazy::{Empty, Lazy},
+    base::{digest::digest_fields, lazy::Empty},
+    error::{OperationFailure, UnknownReason},
+    log::committed::CommittedLog,
+    membership::{
+        change::ConfigAction,
+        configuration::Configuration,
+        guard::{drops_data, reverts_to_witness},
+        history::History,
+    },
+    requests::operations::OperationResult,
     types::{Instant, LogIndex, LogPosition, NodeId, OperationTicket},
 };
 
@@ -29,7 +38,7 @@ pub(crate) enum Stage {
 }
 
 impl Stage {
-    pub(crate) const fn entry(self) -> LogPosition {
+    const fn entry(self) -> LogPosition {
         match self {
             Self::Last(at) | Self::Joint(at) | Self::Learner(_, at) => at,
         }
@@ -38,86 +47,87 @@ impl Stage {
 
 /// A change whose result has not been reported to the caller yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct OpenChange {
-    pub(crate) ticket: OperationTicket,
-    pub(crate) stage: Stage,
+struct OpenChange {
+    ticket: OperationTicket,
+    stage: Stage,
     /// The time at which to report the outcome as unknown. Set when the node loses the leadership
     /// under which the change began.
-    pub(crate) expires: Option<Instant>,
+    expires: Option<Instant>,
 }
 
-/// The membership state of this node that is not stored in configuration entries.
+impl OpenChange {
+    /// Returns the result of the change, or `None` if the committed `log` does not decide it yet.
+    fn outcome(&self, log: &CommittedLog<'_>, history: &History) -> Option<OperationResult> {
+        let entry = self.stage.entry();
+        if !log.covers(entry.index) {
+            return log.is_superseded(entry).then_some(Err(OperationFailure::Superseded));
+        }
+
+        match log.term_at(entry.index) {
+            Some(term) if term == entry.term => {}
+            Some(_) => return Some(Err(OperationFailure::Superseded)),
+            // The entry was compacted while this node has led without interruption, so it must
+            // have been this node's entry.
+            None if self.expires.is_none() => {}
+            // A snapshot replaced the entry, so the node cannot tell which entry was committed.
+            None => return Some(Err(OperationFailure::Unknown(UnknownReason::LeadershipLost))),
+        }
+
+        let next = history.first_above(entry.index).filter(|next| log.covers(*next));
+        match (self.stage, next) {
+            (Stage::Last(_), Some(next)) if is_reverted_by(history, entry.index, next) => {
+                Some(Err(OperationFailure::Overruled))
+            }
+            (Stage::Last(_), _) => Some(Ok(entry.index)),
+            (Stage::Joint(_), Some(next)) if is_completed_by(history, entry.index, next) => {
+                Some(Ok(next))
+            }
+            (Stage::Joint(_), Some(_)) => Some(Err(OperationFailure::Overruled)),
+            (Stage::Joint(_), None) | (Stage::Learner(..), _) => None,
+        }
+    }
+}
+
+/// Returns whether the configuration at `next` completed the joint configuration at `joint`, as
+/// opposed to reverting it.
+fn is_completed_by(history: &History, joint: LogIndex, next: LogIndex) -> bool {
+    let entry = history.at(joint);
+    // If the joint configuration has already been dropped from the history, treat it as completed.
+    entry.index != joint || history.at(next).configuration.voters() == entry.configuration.voters()
+}
+
+/// Returns whether the configuration at `next` reverts the one at `index`.
+fn is_reverted_by(history: &History, index: LogIndex, next: LogIndex) -> bool {
+    let entry = history.at(index);
+    entry.index == index
+        && reverts_to_witness(&entry.configuration, &history.at(next).configuration)
+}
+
+/// The tickets and results of changes that have ended, in the order in which the changes began.
+pub(crate) type EndedChanges = Vec<(OperationTicket, OperationResult)>;
+
+/// The membership and settings changes that are in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Changes {
-    pub(crate) open: Vec<OpenChange>,
-    /// Whether this node knows of its removal, from a `NotMember` message or from its hard state.
-    pub(crate) knows_removal: bool,
-    /// Whether the active configuration denies this disk its vote: it lists a different
-    /// incarnation, or none for a voter that joined later.
-    pub(crate) other_incarnation: bool,
-    /// Whether the latest append was addressed to this node's current incarnation. If so, the
-    /// leader knows that incarnation and will send a configuration that lists it, even if the part
-    /// of the log received so far lists an earlier one. Updated only while `other_incarnation` is
-    /// set.
-    pub(crate) addressed: bool,
-    /// Whether this node became a member that must store full entries while its log still had
-    /// entries without payloads, from its time as a witness.
-    pub(crate) needs_data: bool,
-    /// The index of the committed configuration that made this node a witness. From there on,
-    /// committed entries count as applied.
-    pub(crate) witness_from: Option<LogIndex>,
-    /// The highest index whose payload this disk may lack, or 0 if it lacks none.
-    pub(crate) stubs: LogIndex,
-    /// The corrupt entry that a peer's snapshot is to replace, or 0. Unlike `stubs`, it affects neither
-    /// votes nor acknowledgements, and is cleared once a snapshot or the state machine has passed it.
-    pub(crate) lost: LogIndex,
-    /// Whether the state machine may lack data, because this node was a witness, received a snapshot
-    /// without data, or booted with its state machine behind the snapshot. Cleared when the next
-    /// snapshot install is reported.
-    pub(crate) needs_install: bool,
+    open: Vec<OpenChange>,
     /// The index of an uncommitted configuration that removes a copy of the data from a group with
     /// witnesses. It may commit only when enough other data voters have stored it.
-    pub(crate) data_gate: Option<LogIndex>,
-    /// Whether this node, which has no configuration yet, has received a leader's message addressed
-    /// to the disk that it replaced.
-    pub(crate) unannounced: bool,
+    data_gate: Option<LogIndex>,
 }
 
 impl Empty for Changes {
-    const EMPTY: &'static Self = &Self {
-        open: Vec::new(),
-        knows_removal: false,
-        other_incarnation: false,
-        addressed: false,
-        needs_data: false,
-        witness_from: None,
-        stubs: LogIndex::ZERO,
-        lost: LogIndex::ZERO,
-        needs_install: false,
-        data_gate: None,
-        unannounced: false,
-    };
+    const EMPTY: &'static Self = &Self { open: Vec::new(), data_gate: None };
 }
 
 impl Changes {
-    /// Creates the state at boot. `stubs` is the index of the last log entry that is stored without
-    /// its payload.
-    pub(crate) fn recovered(stubs: LogIndex) -> Lazy<Self> {
-        let mut changes: Lazy<Self> = Lazy::default();
-        changes.set(Self { stubs, ..Self::default() });
-        changes
+    /// Returns whether no change is pending or held back by the data gate.
+    pub(crate) const fn is_idle(&self) -> bool {
+        self.open.is_empty() && self.data_gate.is_none()
     }
 
-    /// Returns whether no change is pending and this node's own membership needs no special
-    /// handling.
-    pub(crate) const fn is_idle(&self) -> bool {
-        self.open.is_empty()
-            && !self.knows_removal
-            && !self.other_incarnation
-            && !self.needs_data
-            && self.witness_from.is_none()
-            && self.data_gate.is_none()
-            && self.lost.0 == 0
+    /// Returns whether a caller waits for the result of a change.
+    pub(crate) const fn has_open(&self) -> bool {
+        !self.open.is_empty()
     }
 
     pub(crate) fn begin(&mut self, ticket: OperationTicket, stage: Stage) {
@@ -135,4 +145,135 @@ impl Changes {
     pub(crate) fn is_full(&self) -> bool {
         self.open.len() >= OPEN_MAX
     }
+
+    /// Returns the ticket and the learner of each change that waits for a promotion, oldest first.
+    pub(crate) fn promotions(&self) -> Vec<(OperationTicket, NodeId)> {
+        let promotion = |change: &OpenChange| match change.stage {
+            Stage::Learner(node, _) => Some((change.ticket, node)),
+            Stage::Last(_) | Stage::Joint(_) => None,
+        };
+        self.open.iter().filter_map(promotion).collect()
+    }
+
+    /// Records that the promotion for which the change `ticket` waited was appended at `position`.
+    pub(crate) fn on_promoted(&mut self, ticket: OperationTicket, position: LogPosition) {
+        let Some(change) = self.open.iter_mut().find(|change| change.ticket == ticket) else {
+            return;
+        };
+        assert!(matches!(change.stage, Stage::Learner(..)), "a change promotes its learner once");
+        change.stage = Stage::Last(position);
+    }
+
+    /// Removes the change `ticket`, whose result the caller reports.
+    pub(crate) fn remove(&mut self, ticket: OperationTicket) {
+        self.open.retain(|change| change.ticket != ticket);
+    }
+
+    /// Removes the changes whose outcome the committed `log` decides.
+    pub(crate) fn take_decided(
+        &mut self,
+        log: &CommittedLog<'_>,
+        history: &History,
+    ) -> EndedChanges {
+        self.take_where(|change| change.outcome(log, history))
+    }
+
+    /// Removes the promotions that the accepted `action` contradicts, because the later request wins.
+    /// The action changed the configuration from `before` to `after`.
+    pub(crate) fn take_overruled(
+        &mut self,
+        action: &ConfigAction,
+        before: &Configuration,
+        after: &Configuration,
+    ) -> EndedChanges {
+        self.take_where(|change| {
+            let Stage::Learner(node, _) = change.stage else { return None };
+            // The learner was asked for with data and is now a witness, or the reverse.
+            let has_other_kind = before.is_member(node)
+                && !before.is_voter(node)
+                && before.is_witness(node) != after.is_witness(node);
+            let is_overruled = action.denies_vote_to(node) || has_other_kind;
+            is_overruled.then_some(Err(OperationFailure::Overruled))
+        })
+    }
+
+    /// Returns the earliest time at which a change from a lost leadership expires.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.open.iter().filter_map(|change| change.expires).min()
+    }
+
+    /// Removes the changes that have expired at `now`.
+    pub(crate) fn take_expired(&mut self, now: Instant) -> EndedChanges {
+        self.take_where(|change| match change.expires {
+            Some(at) if now >= at => {
+                Some(Err(OperationFailure::Unknown(UnknownReason::LeadershipLost)))
+            }
+            _ => None,
+        })
+    }
+
+    /// Removes the pending promotions after a loss of leadership, because no other leader knows
+    /// about them. A change whose entry is in the log may still be committed by another leader, so it
+    /// stays pending until then or until `expires`.
+    pub(crate) fn lose_leadership(&mut self, expires: Instant) -> EndedChanges {
+        self.take_where(|change| {
+            if matches!(change.stage, Stage::Learner(..)) {
+                return Some(Err(OperationFailure::Unknown(UnknownReason::LeadershipLost)));
+            }
+            change.expires.get_or_insert(expires);
+            None
+        })
+    }
+
+    /// Removes all changes, with an unknown outcome.
+    pub(crate) fn take_all(&mut self, reason: UnknownReason) -> EndedChanges {
+        self.take_where(|_| Some(Err(OperationFailure::Unknown(reason))))
+    }
+
+    /// Removes each change for which `decide` returns a result.
+    fn take_where(
+        &mut self,
+        mut decide: impl FnMut(&mut OpenChange) -> Option<OperationResult>,
+    ) -> EndedChanges {
+        let mut ended = Vec::new();
+        self.open.retain_mut(|change| {
+            let Some(result) = decide(change) else { return true };
+            ended.push((change.ticket, result));
+            false
+        });
+        ended
+    }
+
+    /// Returns the index of the uncommitted configuration that removes a copy of the data, if there
+    /// is one. This includes a change that has been reverted by an entry that is also uncommitted.
+    #[inline(always)]
+    pub(crate) const fn data_gate(&self) -> Option<LogIndex> {
+        self.data_gate
+    }
+
+    /// Recomputes the data gate after the active configuration has changed.
+    pub(crate) fn update_data_gate(&mut self, history: &History, commit: LogIndex) {
+        self.data_gate = None;
+        let newest = history.newest();
+        if newest.index <= commit {
+            return;
+        }
+
+        let before = history.at(newest.index.prev());
+        if drops_data(&before.configuration, &newest.configuration) {
+            self.data_gate = Some(newest.index);
+        } else if before.index > commit
+            && reverts_to_witness(&before.configuration, &newest.configuration)
+        {
+            self.data_gate = Some(before.index);
+        }
+    }
+
+    /// Removes the data gate if the commit of the configuration at `index` has passed it.
+    pub(crate) fn on_configuration_committed(&mut self, index: LogIndex) {
+        self.data_gate.take_if(|gate| *gate <= index);
+    }
 }
+
+digest_fields!(Changes { open, data_gate });
+digest_fields!(OpenChange { ticket: whole, stage: whole, expires });

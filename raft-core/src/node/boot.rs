@@ -6,14 +6,15 @@ use crate::{
     base::{cached::Cached, lazy::Lazy},
     input::{Accepted, Capacity},
     log::{Log, skips::Skips},
-    membership::{markers::Markers, pending::Changes, seat::Seat},
-    node::{
-        Node,
-        outbox::Outbox,
-        state::{Election, Machine, OwnPromise, Requests},
-    },
+    machine::Machine,
+    membership::{gaps::DataGaps, markers::Markers, own::OwnMembership, seat::Seat},
+    node::{Node, outbox::Outbox},
     options::Options,
-    role::{answer::ReplyState, heard::KnownCommit, state::RoleState},
+    requests::pending::Requests,
+    role::{
+        answer::ReplyState, election::Election, heard::KnownCommit, promise::OwnPromise,
+        state::RoleState,
+    },
     snapshot::state::Snapshots,
     storage::{
         Boot,
@@ -77,8 +78,9 @@ impl Node {
             settings,
             snapshots: Box::new(Snapshots::recovered(snapshot, grown_bytes)),
             requests: Requests::default(),
-            changes: Changes::recovered(last_stub),
-            was_member: false,
+            changes: Lazy::default(),
+            own_membership: OwnMembership::default(),
+            gaps: Lazy::of(DataGaps::recovered(last_stub)),
             capacity: Capacity::All,
             quarantined,
             machine: Machine::recovered(applied),
@@ -108,7 +110,7 @@ impl Node {
             fetches: 0,
             last_stamp,
             last_label,
-            notes: Lazy::default(),
+            diagnostics: Lazy::default(),
             outbox: Outbox::default(),
             spare: Cached::default(),
             // Entries that are known to be committed can be applied without waiting for a leader.
@@ -118,8 +120,7 @@ impl Node {
             halted: Lazy::default(),
             halt_reported: false,
             accepted: Accepted::default(),
-            rejections: Lazy::default(),
-            clock_regressions: 0,
+
             clock_back: false,
             handover: Lazy::default(),
         };
@@ -130,10 +131,10 @@ impl Node {
             if position.index > start.index {
                 node.marker_appended(*position, mark);
             } else {
-                node.covered_skip_recovered(position.index, &mark.payload);
+                node.skips.recover_covered(position.index, &mark.payload, node.log.base().index);
             }
         }
-        node.skips_recovered(&skipped);
+        node.skips.recover_honoured(applied, &skipped);
 
         // Set the commit index only after replaying the configuration, settings and skip entries,
         // so that each is processed without regard to later ones.
@@ -149,11 +150,11 @@ impl Node {
         self.restart_election_timer();
         if self.own_seat.may_lead() && !self.has_other_voters() {
             // A sole voter need not wait for an election timeout.
-            self.election.at = self.now;
+            self.election.expire_at(self.now);
         }
 
         // Campaigning means voting for oneself, so it must also wait until the node's promise not
         // to elect another leader expires.
-        self.election.at = self.election.at.max(self.bound_until().unwrap_or(self.now));
+        self.election.postpone_to(self.bound_until().unwrap_or(self.now));
     }
 }

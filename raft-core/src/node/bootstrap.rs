@@ -156,7 +156,7 @@ impl Node {
 
         if !self.has_other_voters() {
             // A sole voter need not wait for an election timeout.
-            self.election.at = self.now;
+            self.election.expire_at(self.now);
         }
         Ok(())
     }

@@ -11,23 +11,14 @@ impl Node {
     /// are written during a snapshot transfer keep the whole limit, so that the peer can catch up.
     #[cfg(feature = "rsm")]
     pub(crate) fn share_retention_with(&mut self, others: u32) {
-        self.snapshots.other_groups = others;
+        self.snapshots.share_retention_with(others);
     }
 
     /// Returns this group's share of `retained_bytes_max`.
     #[doc(hidden)]
     #[must_use]
     pub fn retention_share(&self) -> u64 {
-        let groups = u64::from(self.snapshots.other_groups).saturating_add(1);
-        self.options.retained_bytes_max.checked_div(groups).unwrap_or(0)
-    }
-
-    /// Returns the limit on the payload that the log keeps below its snapshot, in bytes.
-    pub(crate) fn kept_bytes_max(&self) -> u64 {
-        match self.snapshots.other_groups {
-            0 => self.options.snapshot_keep_bytes,
-            _ => self.options.snapshot_keep_bytes.min(self.retention_share()),
-        }
+        self.snapshots.retention_share(&self.options)
     }
 
     /// Shrinks the cache towards `bytes_max`. It keeps the entries that the state machine or a
@@ -39,7 +30,7 @@ impl Node {
             return;
         }
 
-        let mut unneeded = self.machine.applied.min(self.writes.durable());
+        let mut unneeded = self.machine.applied().min(self.writes.durable());
         if self.role() == crate::Role::Leader {
             let members = self.peers.iter().filter(|peer| peer.seat.is_member());
             let responsive = members.filter(|peer| !peer.silence.is_silent());

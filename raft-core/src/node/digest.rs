@@ -6,26 +6,10 @@
 
 use crate::{
     base::digest::{Digest, Digested, digest_fields},
-    membership::pending::{Changes, OpenChange},
-    node::{
-        Node,
-        state::{Election, Machine, OwnPromise, Requests},
-    },
+    node::Node,
     options::Options,
-    peer::{
-        Departure, Peer, Promise, Removal,
-        supply::{OutgoingSnapshot, SnapshotSupply, Standstill, StoredLog},
-    },
-    requests::{
-        deferred::{Deferred, DeferredProposal, Queue},
-        follower_reads::{FollowerReads, ForwardedRead},
-        operations::{EndCondition, Operations, PendingOperation},
-        read_queue::{ConfirmedRead, PendingRead},
-    },
-    role::{
-        state::{Leader, RoleState},
-        transfer::{Handover, Transfer, WatchedTransfer},
-    },
+    peer::{Departure, Peer, Promise, Removal, supply::SnapshotSupply},
+    role::state::RoleState,
     storage::fetch::Fetch,
     types::{Instant, Role},
 };
@@ -51,7 +35,7 @@ impl Node {
             outbox,
             halt_reported,
             quarantined,
-            was_member,
+            own_membership,
             capacity,
             own_seat,
             now: latest,
@@ -81,6 +65,7 @@ impl Node {
             boot_id,
             booted_at,
             changes,
+            gaps,
             skips,
             watchdog,
             reported_disabled,
@@ -99,9 +84,7 @@ impl Node {
             fetches: _,
             // These fields are diagnostics.
             counters: _,
-            notes: _,
-            rejections: _,
-            clock_regressions: _,
+            diagnostics: _,
         } = self;
 
         let mut digest = Digest::new(now, writes.written());
@@ -111,7 +94,7 @@ impl Node {
             halted,
             halt_reported,
             quarantined,
-            was_member,
+            own_membership,
             capacity,
             reported_disabled,
             announced,
@@ -140,6 +123,7 @@ impl Node {
         });
         digest.add(requests);
         digest.add(changes);
+        digest.whole(gaps);
         digest.add(watchdog);
         digest.list(peers, |digest, peer| add_peer(digest, peer, self.role() == Role::Leader));
 
@@ -199,83 +183,8 @@ fn add_peer(digest: &mut Digest, peer: &Peer, is_leader: bool) {
     }
 }
 
-// The random number generator is skipped, because it differs with every restart of the timer.
-digest_fields!(Election {
-    at, retry_at, pre_vote_rounds, waited, needed, slow_losses, unopposed
-} skip { jitter });
-digest_fields!(Machine {
-    emitted,
-    applied,
-    applying,
-    applying_bytes,
-    fetch,
-    fetched: whole,
-    backlog: whole,
-    failed: whole
-});
-digest_fields!(OwnPromise { until: deadline, ns, stated_until: unless_zero, boot_ns });
-digest_fields!(Requests { tickets, ended: whole, deferred, operations, reads });
-
-digest_fields!(Leader {
-    opening,
-    round,
-    open_rounds,
-    quorum_round,
-    contact,
-    heartbeat_at,
-    notice_at,
-    notice_due,
-    transfer,
-    transfers,
-    aborted_transfers: whole,
-    lease_from,
-    clock,
-    quorum_period_from,
-    configuration_since,
-    offer_at,
-    elected_in_ns
-});
-digest_fields!(Transfer { ticket: whole, to, number, deadline, told: whole, due });
-digest_fields!(Handover { authorised, void, refused: whole, watched });
-digest_fields!(WatchedTransfer { ticket: whole, to, deadline });
-
 digest_fields!(Promise { ns, at });
 digest_fields!(Departure { index, decided_round, until, in_higher_term });
-digest_fields!(OutgoingSnapshot { number, meta: whole, again_at, standstill });
-digest_fields!(Standstill { commit, since });
-digest_fields!(StoredLog { index, sent, resend_at, standstill });
-
-digest_fields!(Changes {
-    open,
-    knows_removal,
-    other_incarnation,
-    addressed,
-    needs_data,
-    witness_from,
-    stubs,
-    lost,
-    needs_install,
-    data_gate,
-    unannounced
-});
-digest_fields!(OpenChange { ticket: whole, stage: whole, expires });
-digest_fields!(Deferred { high, low, minted, batch_due_at, batch_due, deadline, appended: whole });
-digest_fields!(Queue { waiting, bytes });
-digest_fields!(DeferredProposal { ticket: whole, payload: bytes, label, label_before, deadline });
-digest_fields!(Operations { minted, open, ended: whole });
-digest_fields!(PendingOperation { ticket: whole, until, index, expires });
-digest_fields!(PendingRead { ticket: whole, index, round, deadline });
-digest_fields!(ConfirmedRead { index, ticket: whole, level: whole, deadline, led });
-digest_fields!(ForwardedRead { ticket: whole, min_index, context, deadline });
-digest_fields!(FollowerReads {
-    forwarded,
-    contexts,
-    in_flight,
-    due,
-    again_at: deadline,
-    remote: whole,
-    replies: whole
-});
 
 impl Digested for SnapshotSupply {
     fn add_to(&self, digest: &mut Digest) {
@@ -338,15 +247,6 @@ impl Digested for Fetch {
             }
             Self::Later(at) => digest.add(&(true, *at)),
             Self::Idle | Self::Slow(_) => digest.whole(self),
-        }
-    }
-}
-
-impl Digested for EndCondition {
-    fn add_to(&self, digest: &mut Digest) {
-        match self {
-            Self::Committed(position) => digest.whole(position),
-            Self::Written(upto) => digest.write_number(upto),
         }
     }
 }

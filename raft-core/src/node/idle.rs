@@ -31,11 +31,11 @@ impl Node {
         keeps_role
             && self.lifecycle() == Lifecycle::Running
             && last.term == self.hard.term
-            && [self.commit, self.machine.applied, self.writes.durable()] == [last.index; 3]
+            && [self.commit, self.machine.applied(), self.writes.durable()] == [last.index; 3]
             && self.writes.open() == 0
             && self.requests.tickets.pending_count() == 0
-            && self.snapshots.taking.is_none()
-            && self.snapshot_deadline().is_none()
+            && self.snapshots.taking().is_none()
+            && self.snapshots.deadline().is_none()
             && self.is_settled()
     }
 
@@ -56,12 +56,12 @@ impl Node {
             RoleState::Leader(leader)
                 if self.fast && self.peers.iter().all(needs_only_heartbeats) =>
             {
-                let quorum_deadline = leader.quorum_deadline(self.options.quorum_period());
+                let quorum_deadline = leader.rounds.quorum_deadline(self.options.quorum_period());
                 let own_timers = [
                     self.options.check_quorum.then_some(quorum_deadline),
                     self.machine.fetch.deadline(),
                     self.requests.tickets.deadline(),
-                    self.snapshot_deadline(),
+                    self.snapshots.deadline(),
                 ];
                 let fetches = self.peers.iter().map(|peer| peer.progress.fetch.deadline());
                 own_timers.into_iter().chain(fetches).flatten().min()
@@ -74,10 +74,10 @@ impl Node {
     pub(crate) fn on_resume(&mut self, alive_at: Instant) {
         let alive_at = alive_at.min(self.now);
         match &mut self.role {
-            // `leader.contact` and the peers' promises stay as they are, so no lease is renewed.
+            // The time of quorum contact and the peers' promises stay as they are, so no lease is renewed.
             RoleState::Leader(leader) => {
                 leader.clock.advance(self.now, alive_at, 0);
-                leader.quorum_period_from = leader.quorum_period_from.max(alive_at);
+                leader.rounds.restart_quorum_period(alive_at);
                 for peer in self.peers.iter_mut().filter(|peer| !peer.silence.is_silent()) {
                     if peer.replied_at.get().is_some_and(|at| at < alive_at) {
                         peer.replied_at = OptionalInstant::some(alive_at);
@@ -85,10 +85,12 @@ impl Node {
                 }
             }
             RoleState::Follower => {
-                let old_deadline = self.election.at;
-                self.restart_election_timer();
-                let timeout_ns = self.election.at.since(self.now);
-                self.election.at = old_deadline.max(alive_at.plus(timeout_ns));
+                self.election.resume(
+                    self.now,
+                    alive_at,
+                    self.election_range(),
+                    self.options.priority,
+                );
             }
             RoleState::PreCandidate { .. } | RoleState::Candidate(_) => {}
         }

@@ -49,9 +49,9 @@ impl Node {
 
     /// Checks the entries on their way to the state machine and the disk, and the pending reads.
     fn check_queues(&self) -> Result<(), &'static str> {
-        let emitted = self.machine.emitted;
+        let emitted = self.machine.emitted();
         let durable = self.writes.durable();
-        ensure(self.machine.applied <= emitted, "every applied entry was emitted for apply")?;
+        ensure(self.machine.applied() <= emitted, "every applied entry was emitted for apply")?;
         ensure(emitted <= self.commit, "every entry emitted for apply is committed")?;
         ensure(emitted <= durable, "every entry emitted for apply is durable on this node")?;
 
@@ -84,7 +84,7 @@ impl Node {
         }
 
         ensure(
-            self.handover.authorised.is_none_or(|by| by.next() == Some(self.hard.term)),
+            self.handover.authorised_by().is_none_or(|by| by.next() == Some(self.hard.term)),
             "a leadership transfer's election is in the term after the old leader's",
         )?;
         ensure(
@@ -92,14 +92,7 @@ impl Node {
             "a leader does not transfer leadership to itself",
         )?;
 
-        ensure(
-            self.promise.until <= self.now.plus(self.hard.promise_ns),
-            "the remaining time of a promise not to vote is at most the hard state's promise_ns",
-        )?;
-        ensure(
-            self.promise.stated_until <= self.promise.until.max(self.now),
-            "this node withholds its vote for at least as long as it promised a leader",
-        )
+        self.promise.check(self.now, self.hard.promise_ns)
     }
 
     fn check_peer_progress(&self) -> Result<(), &'static str> {

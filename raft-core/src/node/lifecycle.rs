@@ -19,7 +19,7 @@ use crate::{
     },
     output::Output,
     peer::PendingReplies,
-    requests::{operations::OPERATIONS_MAX, service::LifecycleError},
+    requests::service::LifecycleError,
     storage::DisableReason,
     types::{ClusterId, Instant, Lifecycle, LogIndex, OperationTicket, RecoveryEpoch, Role},
 };
@@ -45,7 +45,9 @@ impl Node {
             Some(_) => Lifecycle::Disabled,
             None if self.is_unknown_disk() => Lifecycle::Quarantined,
             // A removed node no longer waits for missing data.
-            None if self.wants_data() && !self.changes.knows_removal => Lifecycle::Quarantined,
+            None if self.wants_data() && !self.own_membership.knows_removal() => {
+                Lifecycle::Quarantined
+            }
             None => Lifecycle::Running,
         }
     }
@@ -53,7 +55,7 @@ impl Node {
     /// Returns whether this disk may contradict votes or acknowledgements given earlier under this
     /// node's id, because it lost data or replaces another incarnation.
     fn is_unknown_disk(&self) -> bool {
-        self.quarantined || self.changes.other_incarnation || self.changes.unannounced
+        self.quarantined || self.own_membership.replaces_other_disk()
     }
 
     /// Returns whether this node is able to vote.
@@ -119,16 +121,13 @@ impl Node {
             ensure(self.requests.deferred.is_empty(), "a follower has no deferred proposals")?;
         }
 
-        if let Some(failure) = *self.machine.failed {
+        if let Some(failure) = self.machine.failure() {
             ensure(
-                failure.index > self.machine.applied && failure.index <= self.machine.emitted,
+                failure.index > self.machine.applied() && failure.index <= self.machine.emitted(),
                 "the entry at which the state machine failed was emitted but not applied",
             )?;
         }
-        ensure(
-            self.requests.operations.open.len() <= OPERATIONS_MAX,
-            "at most 16 operations are pending",
-        )
+        self.requests.operations.check()
     }
 
     /// Returns whether `envelope` asks this very disk for a vote. No earlier disk can have voted or
@@ -254,7 +253,7 @@ impl Node {
                 None
             }
             Some(DisableReason::SkipAfterApply { index }) => {
-                (self.machine.applied >= index).then_some(DisableReason::MustRejoin)
+                (self.machine.applied() >= index).then_some(DisableReason::MustRejoin)
             }
             Some(DisableReason::MustRejoin) => return Err(LifecycleError::MustRejoin),
         };

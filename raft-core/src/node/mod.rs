@@ -8,6 +8,7 @@
 pub(crate) mod boot;
 pub(crate) mod bootstrap;
 mod budget;
+mod diagnostics;
 pub(crate) mod digest;
 pub(crate) mod due;
 pub(crate) mod election;
@@ -28,7 +29,7 @@ pub(crate) mod settle;
 pub(crate) mod skip;
 pub(crate) mod snapshot;
 pub(crate) mod stall;
-pub(crate) mod state;
+
 pub(crate) mod status;
 pub(crate) mod timer;
 pub(crate) mod transfer;
@@ -42,19 +43,22 @@ use crate::{
     error::{HaltReason, Rejected},
     input::{Accepted, Capacity, Changed, Input, Issued},
     log::{Log, skips::Skips},
-    membership::{configuration::Configuration, markers::Markers, pending::Changes, seat::Seat},
-    message::{Envelope, Message},
-    node::{
-        due::NextDeadline,
-        outbox::Outbox,
-        stall::Watchdog,
-        state::{Election, Machine, OwnPromise, Requests},
+    machine::Machine,
+    membership::{
+        configuration::Configuration, gaps::DataGaps, markers::Markers, own::OwnMembership,
+        pending::Changes, seat::Seat,
     },
+    message::{Envelope, Message},
+    node::{diagnostics::Diagnostics, due::NextDeadline, outbox::Outbox},
     note::Note,
     options::Options,
     output::Output,
     peer::Peer,
-    role::{answer::ReplyState, heard::KnownCommit, state::RoleState, transfer::Handover},
+    requests::pending::Requests,
+    role::{
+        answer::ReplyState, election::Election, heard::KnownCommit, promise::OwnPromise,
+        state::RoleState, transfer::Handover,
+    },
     settings::Settings,
     snapshot::state::Snapshots,
     status::Counters,
@@ -63,6 +67,7 @@ use crate::{
         write_queue::{TrackedHardState, WriteQueue},
     },
     types::{BootId, Incarnation, Instant, LogIndex, NodeId, Role, Term},
+    watchdog::Watchdog,
 };
 
 /// One member of one Raft group.
@@ -114,8 +119,7 @@ pub struct Node {
     halt_reported: bool,
     /// Whether boot found that the disk had lost acknowledged data.
     quarantined: bool,
-    /// Whether any configuration that was active during this boot included this node.
-    was_member: bool,
+
     capacity: Capacity,
     /// This node's role in the active configuration.
     own_seat: Seat,
@@ -167,23 +171,19 @@ pub struct Node {
     /// The number of the latest `ReadEntries` request.
     fetches: u64,
     changes: Lazy<Changes>,
+    own_membership: OwnMembership,
+    gaps: Lazy<DataGaps>,
     skips: Skips,
     /// Stall detection for the disk and the state machine.
     watchdog: Lazy<Watchdog>,
     /// The disable reason that was last reported to the driver.
     reported_disabled: Lazy<Option<DisableReason>>,
     role_since: Instant,
-    notes: Lazy<Vec<Note>>,
+    diagnostics: Lazy<Diagnostics>,
     /// The role and term when `RoleChanged` was last considered.
     announced: (Role, Term),
     halted: Lazy<Option<HaltReason>>,
-    /// The number of rejected inputs for each reason. Empty until the first rejection.
-    rejections: Lazy<Vec<u64>>,
-    clock_regressions: u64,
 }
-
-/// The maximum number of notes buffered between polls. Further notes are dropped.
-const NOTES_MAX: usize = 64;
 
 impl Node {
     /// Processes one input. Call [`Node::poll`] afterwards to collect the resulting work. Several
@@ -209,7 +209,7 @@ impl Node {
     pub(crate) fn step_slow(&mut self, now: Instant, input: Input) -> Result<Accepted, Rejected> {
         self.clock_back = now < self.now;
         if self.clock_back {
-            self.clock_regressions = self.clock_regressions.saturating_add(1);
+            self.diagnostics.count_clock_regression();
         } else {
             self.now = now;
         }
@@ -245,13 +245,10 @@ impl Node {
 
     #[cold]
     fn count_rejection(&mut self, rejected: Rejected) {
-        self.rejections.resize(Rejected::COUNT, 0);
-        if let Some(count) = self.rejections.get_mut(rejected as usize) {
-            *count = count.saturating_add(1);
-        }
+        self.diagnostics.count_rejection(rejected);
 
         // A rejection may have recorded a note, which the next poll must emit.
-        self.unsettled |= !self.notes.is_empty();
+        self.unsettled |= self.diagnostics.has_notes();
     }
 
     /// Dispatches an input to its handler.
@@ -309,7 +306,9 @@ impl Node {
         }
 
         self.fast &= is_replication;
-        self.snapshots.supply_due |= !is_replication;
+        if !is_replication {
+            self.snapshots.recheck_peers();
+        }
         self.unsettled = true;
         self.due = Cached::default();
         Ok(())
@@ -363,7 +362,7 @@ impl Node {
     /// Steps down, and delays this node's next election so that other nodes can campaign first.
     pub(crate) fn step_down(&mut self) {
         self.become_follower(self.hard.term, None);
-        self.election.at = self.election.at.max(self.now.plus(self.options.election_max_ns));
+        self.election.postpone_to(self.now.plus(self.options.election_max_ns));
     }
 
     /// Halts the node until it is restarted. Work that has not been built into outputs yet is
@@ -384,8 +383,7 @@ impl Node {
     }
 
     pub(crate) fn note(&mut self, note: Note) {
-        if self.options.notes && self.notes.len() < NOTES_MAX {
-            self.notes.push(note);
+        if self.options.notes && self.diagnostics.record(note) {
             self.leave_fast_path();
         }
     }
@@ -412,6 +410,13 @@ impl Node {
     /// must be durable.
     pub(crate) fn send(&mut self, peer: &Peer, message: Message) {
         self.send_to(peer.address(&message), message);
+    }
+
+    /// Like [`Node::send`], for the peer with this `id`. Sends nothing if there is no such peer.
+    pub(crate) fn send_to_peer(&mut self, id: NodeId, message: Message) {
+        if let Some(peer) = self.peer(id) {
+            self.send_to(peer.address(&message), message);
+        }
     }
 
     /// Queues a message to the given node id and incarnation. The current term and everything else

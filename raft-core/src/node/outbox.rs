@@ -32,6 +32,12 @@ impl Outbox {
         self.emit(|| output);
     }
 
+    pub(crate) fn extend(&mut self, outputs: impl IntoIterator<Item = Output>) {
+        for output in outputs {
+            self.push_back(output);
+        }
+    }
+
     /// Appends the output that `make` constructs. For speed, `make` should capture only references
     /// and clone what it needs.
     #[inline(always)]

@@ -4,31 +4,20 @@
 //! than a follower's election timeout, the follower would depose it. With slow disks that happens
 //! before the leader can commit, so the members would never come to agree.
 
-use crate::{membership::markers::Markers, node::Node, settings::Settings, types::NodeId};
-
-/// The shortest and the longest election timeout.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ElectionRange {
-    pub(crate) min_ns: u64,
-    pub(crate) max_ns: u64,
-}
-
-impl ElectionRange {
-    const fn of(settings: &Settings) -> Self {
-        Self { min_ns: settings.election_min_ns, max_ns: settings.election_max_ns }
-    }
-}
+use crate::{
+    membership::markers::Markers, node::Node, role::election::ElectionRange, types::NodeId,
+};
 
 impl Node {
     /// Returns the interval between this leader's heartbeats.
     pub(crate) fn heartbeat_interval_ns(&self) -> u64 {
-        let pending = self.pending_settings().map(|settings| settings.heartbeat_ns);
+        let pending = self.markers.pending_settings().map(|settings| settings.heartbeat_ns);
         pending.fold(self.options.heartbeat_ns, u64::min)
     }
 
     /// Returns the shortest election timeout that this leader's followers are known to use.
     pub(crate) fn followers_election_min_ns(&self) -> u64 {
-        let pending = self.pending_settings().map(|settings| settings.election_min_ns);
+        let pending = self.markers.pending_settings().map(|settings| settings.election_min_ns);
         pending.fold(self.options.election_min_ns, u64::min)
     }
 
@@ -36,7 +25,7 @@ impl Node {
     #[inline(always)]
     pub(crate) fn election_range(&self) -> ElectionRange {
         let own = ElectionRange::of(&self.options.settings());
-        if self.markers.settings.is_empty() {
+        if !self.markers.has_pending_settings() {
             return own;
         }
 
@@ -51,7 +40,7 @@ impl Node {
     #[cold]
     fn slower_leader_range(&self) -> Option<ElectionRange> {
         let follows_a_leader = self.leader.is_some_and(|leader| leader != self.hard.node);
-        let initial = self.pending_settings().filter(|settings| settings.version == 0);
+        let initial = self.markers.pending_settings().filter(|settings| settings.version == 0);
         let slowest = initial.max_by_key(|settings| settings.election_min_ns)?;
 
         let is_slower = slowest.election_min_ns > self.options.election_min_ns;
@@ -74,14 +63,9 @@ impl Node {
         let before = self.election_range();
         self.leader = leader;
         if self.election_range().min_ns < before.min_ns {
-            let old_deadline = self.election.at;
+            let old_deadline = self.election.deadline();
             self.restart_election_timer();
-            self.election.at = self.election.at.min(old_deadline);
+            self.election.advance_to(old_deadline);
         }
-    }
-
-    /// Returns the settings above the commit index.
-    fn pending_settings(&self) -> impl Iterator<Item = &Settings> {
-        self.markers.settings.iter().map(|(_, settings)| settings)
     }
 }

@@ -79,7 +79,7 @@ impl Node {
     /// Records that the sender of `envelope` has another disk than the configuration names.
     fn on_replacement_heard(&mut self, envelope: &Envelope) {
         let RoleState::Leader(leader) = &self.role else { return };
-        let round = leader.round;
+        let round = leader.rounds.latest();
         let Some(peer) = self.peer_mut(envelope.from) else { return };
 
         peer.progress.supply.replaced_by = envelope.from_incarnation;
@@ -117,12 +117,8 @@ impl Node {
             return Err(rejected);
         }
 
-        if self.changes.unannounced && from_leader {
-            self.changes.unannounced = false;
+        if from_leader && self.own_membership.on_leader_message(addressed) {
             self.changed(Changed::LIFECYCLE);
-        }
-        if from_leader && self.changes.other_incarnation {
-            self.changes.addressed = addressed;
         }
 
         self.counters.received(kind);
@@ -207,8 +203,7 @@ impl Node {
     /// Tells the leader that a different incarnation now runs under this node id. The notice is an
     /// unsolicited pre-vote rejection, because a blank node can send that without a term or a log.
     fn report_own_incarnation(&mut self, envelope: &Envelope) {
-        if !self.changes.unannounced {
-            self.changes.unannounced = true;
+        if self.own_membership.on_message_for_old_disk() {
             self.changed(Changed::LIFECYCLE);
         }
 

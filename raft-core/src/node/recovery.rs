@@ -177,7 +177,7 @@ impl Node {
         self.marker_appended(position, &entry);
 
         // No other node can lead the recovered group yet, so campaign immediately.
-        self.election.at = self.now;
+        self.election.expire_at(self.now);
         self.begin_until_committed(position);
         Ok(())
     }
@@ -204,9 +204,7 @@ impl Node {
         hard.epoch = plan.epoch;
         hard.removed = LogIndex::ZERO;
         hard.newcomer = false;
-        if let Some(changes) = self.changes.allocated() {
-            changes.knows_removal = false;
-        }
+        self.own_membership.forget_removal();
         self.enter_term(term);
         self.hard.change(&mut self.writes).vote = Some(keep);
 

@@ -3,10 +3,10 @@
 //! All role changes happen in this module. The four `become_*` functions correspond to the arrows
 //! of the thesis's state diagram.
 
-use alloc::{boxed::Box, collections::VecDeque};
+use alloc::boxed::Box;
 
 use crate::{
-    error::{HaltReason, ReadFailure, UnknownReason},
+    error::{HaltReason, UnknownReason},
     input::Changed,
     log::{Entry, EntryKind},
     node::Node,
@@ -15,8 +15,11 @@ use crate::{
     role::{
         clock::LeaderClock,
         heard::KnownCommit,
-        state::{Leader, Rivalry, RoleState},
-        transfer::AbortedTransfers,
+        notice::CommitNotice,
+        rivalry::Rivalry,
+        rounds::Rounds,
+        state::{Leader, RoleState},
+        transfer::{AbortedTransfers, Transfers},
     },
     types::{LogIndex, NodeId, Role, Term},
 };
@@ -45,7 +48,7 @@ impl Node {
         // A match with the old leader's log implies nothing about the new leader's.
         self.verified = LogIndex::ZERO;
         self.answer.reset();
-        self.heard.enter_term(self.machine.applied);
+        self.heard.enter_term(self.machine.applied());
         if let Some(handover) = self.handover.allocated() {
             handover.enter_term();
         }
@@ -68,7 +71,7 @@ impl Node {
     /// if the leader is unknown.
     pub(crate) fn become_follower(&mut self, term: Term, leader: Option<NodeId>) {
         let began_transfer =
-            |old: &Leader| old.transfer.is_some() || !old.aborted_transfers.is_empty();
+            |old: &Leader| old.transfers.is_active() || !old.aborted_transfers.is_empty();
         let elected_in_ns = match &self.role {
             RoleState::Leader(old) if term > self.hard.term || began_transfer(old) => {
                 old.elected_in_ns
@@ -86,7 +89,7 @@ impl Node {
         if old_role != Role::Follower {
             self.role = RoleState::Follower;
             self.role_since = self.now;
-            self.refuse_deferred(if old_role == Role::Leader {
+            self.requests.refuse_deferred(if old_role == Role::Leader {
                 DeferredRefusal::NotLeader
             } else {
                 DeferredRefusal::ElectionLost
@@ -104,7 +107,8 @@ impl Node {
             // With slow disks, give the successor as long as this node's own election took.
             // Otherwise the two would keep deposing each other.
             if self.has_rivals() {
-                self.extend_election_timeout(elected_in_ns.min(self.default_stall_timeout()) / 2);
+                let write_ns = elected_in_ns.min(self.default_stall_timeout()) / 2;
+                self.election.extend(self.now, write_ns, &self.options);
             }
             self.defer_to_successor();
             if self.own_seat.is_witness() {
@@ -121,9 +125,8 @@ impl Node {
 
     /// Fails or sets a timeout on everything that depends on this node's leadership.
     fn end_leader_work(&mut self) {
-        self.operations_leadership_ends();
-        self.fail_leader_reads(ReadFailure::LeadershipLost);
-        self.requests.tickets.lose_leadership(self.now.plus(self.options.pending_after_loss()));
+        let expires = self.now.plus(self.options.pending_after_loss());
+        self.requests.lose_leadership(expires);
         self.transfer_leadership_ends();
         self.change_leadership_ends();
         self.snapshot_leadership_ends();
@@ -135,12 +138,10 @@ impl Node {
     /// Follows a different `leader`, or none.
     fn change_leader(&mut self, leader: Option<NodeId>) {
         if leader.is_some() {
-            self.election.needed = false;
-            self.election.waited = false;
-            self.election.slow_losses = 0;
+            self.election.on_leader_known();
         }
 
-        self.fail_forwarded_reads();
+        self.requests.fail_forwarded_reads();
         self.set_leader(leader);
         self.answer.reset();
         self.changed(Changed::ROLE);
@@ -148,13 +149,10 @@ impl Node {
 
     /// Starts a pre-vote for a term of at least `min_term`. The hard state does not change.
     pub(crate) fn become_pre_candidate(&mut self, min_term: Term) {
-        self.election.pre_vote_rounds = self.election.pre_vote_rounds.saturating_add(1);
-        self.enter_role(RoleState::PreCandidate {
-            round: self.election.pre_vote_rounds.into(),
-            min_term,
-        });
+        let round = self.election.begin_pre_vote();
+        self.enter_role(RoleState::PreCandidate { round, min_term });
 
-        self.fail_forwarded_reads();
+        self.requests.fail_forwarded_reads();
         self.leader = None;
         self.request_all_votes();
         self.restart_election_timer();
@@ -170,7 +168,7 @@ impl Node {
         };
 
         let is_retry = self.hard.vote == Some(self.hard.node);
-        self.fail_forwarded_reads();
+        self.requests.fail_forwarded_reads();
         self.enter_term(term.max(min_term));
         let own_id = self.hard.node;
         self.hard.change(&mut self.writes).vote = Some(own_id);
@@ -181,7 +179,7 @@ impl Node {
         self.request_all_votes();
         self.restart_election_timer();
         if is_retry {
-            self.spread_candidates();
+            self.election.spread(&self.options);
         }
         self.changed(Changed::ROLE);
     }
@@ -212,7 +210,7 @@ impl Node {
             peer.granted = None;
             peer.request_due = peer.seat.is_voter();
         }
-        self.election.retry_at = self.now.plus(self.options.heartbeat_ns);
+        self.election.on_requests_scheduled(self.now, &self.options);
     }
 
     /// Becomes leader of the current term. The caller must have a quorum of durable votes,
@@ -240,34 +238,26 @@ impl Node {
         self.counters.elections_won = self.counters.elections_won.saturating_add(1);
         self.enter_role(RoleState::Leader(Box::new(Leader {
             opening,
-            round: 0,
-            open_rounds: VecDeque::new(),
-            quorum_round: 0,
-            contact: self.now,
+            rounds: Rounds::new(self.now),
             heartbeat_at: self.now.plus(self.heartbeat_interval_ns()),
-            notice_at: None,
-            notice_due: false,
-            transfer: None,
-            transfers: 0,
+            notice: CommitNotice::default(),
+            transfers: Transfers::new(self.first_offer_at()),
             aborted_transfers: AbortedTransfers::default(),
-            lease_from: 0,
+
             clock: LeaderClock::start(self.last_stamp, self.now),
-            quorum_period_from: self.now,
+
             configuration_since: self.now,
-            offer_at: self.first_offer_at(),
+
             elected_in_ns: self.now.since(self.role_since),
         })));
         self.leader = Some(self.hard.node);
-        self.election.waited = false;
-        self.election.slow_losses = 0;
+        self.election.on_won();
         self.verified = LogIndex::ZERO;
         self.answer.reset();
         self.changed(Changed::ROLE);
 
-        let ended = &mut self.requests.ended;
-        self.requests.tickets.begin_leadership(self.hard.term, opening, |range| {
-            ended.push((range, Outcome::Unknown(UnknownReason::LeadershipLost)));
-        });
+        let lost = self.requests.ended.record(Outcome::Unknown(UnknownReason::LeadershipLost));
+        self.requests.tickets.begin_leadership(self.hard.term, opening, lost);
 
         self.append_own(self.opening_entry());
         self.begin_round();
@@ -278,7 +268,9 @@ impl Node {
     /// has never changed its settings. In that case the members' own options may differ, and a driver
     /// may have omitted the earlier entries with those settings at boot.
     fn opening_entry(&self) -> Entry {
-        if !self.shares_settings() || self.settings.version > 0 || !self.markers.settings.is_empty()
+        if !self.shares_settings()
+            || self.settings.version > 0
+            || self.markers.has_pending_settings()
         {
             return Entry { kind: EntryKind::NOOP, ..Entry::default() };
         }
@@ -290,10 +282,7 @@ impl Node {
     /// Returns whether other nodes may hold settings of this group. That includes former members,
     /// because they can be added again with their disks.
     fn shares_settings(&self) -> bool {
-        // An installed snapshot may have replaced the entries that changed the members. A configuration
-        // at index 1 is the initial one.
-        let may_have_changed_members = self.markers.newest.index > LogIndex::ZERO
-            || self.markers.history.newest().index > LogIndex(1);
-        may_have_changed_members || self.peers.iter().any(|peer| peer.seat.is_member())
+        self.markers.may_have_changed_members()
+            || self.peers.iter().any(|peer| peer.seat.is_member())
     }
 }

@@ -5,16 +5,22 @@
 //! whether committed entries are unapplied. Messages are built only when they can be sent, so they
 //! never wait in a queue with outdated content.
 
-use alloc::boxed::Box;
-
 use crate::{
     error::{HaltReason, ReadFailure, UnknownReason},
     node::Node,
     output::{Outcome, Output},
     peer::{Peer, PendingReplies},
-    requests::{proposal::DeferredRefusal, tickets::EndedRange},
+    requests::proposal::DeferredRefusal,
     types::Role,
 };
+
+/// Returns why a request has an unknown outcome after the node has halted for `reason`.
+pub(crate) const fn unknown_after(reason: HaltReason) -> UnknownReason {
+    match reason {
+        HaltReason::Shutdown => UnknownReason::Shutdown,
+        _ => UnknownReason::Halted,
+    }
+}
 
 impl Node {
     /// Builds all pending outputs on the slow path.
@@ -32,10 +38,12 @@ impl Node {
         }
 
         self.announce_role();
-        self.announce_configuration();
+        if let Some(changed) = self.markers.take_announcement(self.commit) {
+            self.outbox.push_back(Output::ConfigChanged(changed));
+        }
         self.begin_read_round();
 
-        let unwritten = self.is_decision_unwritten() || self.has_grown_unwritten();
+        let unwritten = self.markers.has_decision_beyond(&self.hard) || self.has_grown_unwritten();
         if unwritten || self.writes.dirty(&self.hard, self.log.last_index()) {
             self.make_persist();
         }
@@ -48,7 +56,7 @@ impl Node {
         self.emit_applies();
         self.take_if_due();
         self.compact_if_due();
-        self.count_backlog();
+        self.machine.count_backlog(self.commit, &self.log);
         self.forget_replaced_entries();
 
         self.announce_lifecycle();
@@ -64,7 +72,9 @@ impl Node {
 
     /// Emits the buffered notes, and decides whether the next pass can use the fast path.
     pub(crate) fn choose_path(&mut self) {
-        self.emit_notes();
+        if let Some(diagnostics) = self.diagnostics.allocated() {
+            self.outbox.extend(diagnostics.take_notes());
+        }
         self.fast = self.may_go_fast();
         self.schedule_snapshot_check();
     }
@@ -118,13 +128,6 @@ impl Node {
         self.send_stale_replies();
     }
 
-    fn emit_notes(&mut self) {
-        let Some(notes) = self.notes.allocated() else { return };
-        for note in notes.drain(..) {
-            self.outbox.push_back(Output::Note(Box::new(note)));
-        }
-    }
-
     fn announce_role(&mut self) {
         let role = self.role();
         let term = self.hard.term;
@@ -143,9 +146,7 @@ impl Node {
 
     /// Emits `Outcome` for the proposals that ended without being applied.
     pub(crate) fn report_ended(&mut self) {
-        for (EndedRange { first, count }, outcome) in self.requests.ended.drain(..) {
-            self.outbox.push_back(Output::Outcome { first, count, outcome });
-        }
+        self.outbox.extend(self.requests.ended.take_reports());
     }
 
     /// Ends all pending requests and emits `Halted`, unless that has already happened.
@@ -156,13 +157,9 @@ impl Node {
         }
         self.halt_reported = true;
 
-        let unknown = match reason {
-            HaltReason::Shutdown => UnknownReason::Shutdown,
-            _ => UnknownReason::Halted,
-        };
-        let ended = &mut self.requests.ended;
-        self.requests.tickets.end_all(|range| ended.push((range, Outcome::Unknown(unknown))));
-        self.refuse_deferred(DeferredRefusal::Halted);
+        let unknown = unknown_after(reason);
+        self.requests.tickets.end_all(self.requests.ended.record(Outcome::Unknown(unknown)));
+        self.requests.refuse_deferred(DeferredRefusal::Halted);
         self.transfer_leadership_ends();
         self.change_leadership_ends();
         self.end_operations(unknown);
@@ -171,8 +168,8 @@ impl Node {
         self.report_operations();
         if let Some(reads) = self.requests.reads.allocated() {
             reads.fail_all(ReadFailure::Halted);
+            self.outbox.extend(reads.take_failures());
         }
-        self.release_failed_reads();
 
         self.reset_role_on_halt();
         self.outbox.push_back(Output::Halted(reason));

@@ -12,16 +12,15 @@
 use bytes::Bytes;
 
 use crate::{
-    error::{ApplyFailure, HaltReason, ReadFailure, Rejected, UnknownReason},
+    error::{ApplyFailure, HaltReason, Rejected},
     input::{Changed, Input},
     log::{
-        Entries, Entry, EntryKind,
-        skips::{Skip, decode_skip, encode_skip},
+        Entry, EntryKind,
+        skips::{Execution, MissedSkip, decode_skip, encode_skip},
     },
     node::{Node, lifecycle::operation},
-    output::Outcome,
     peer::Peer,
-    requests::{proposal::DeferredRefusal, service::SkipError},
+    requests::service::SkipError,
     role::state::RoleState,
     storage::DisableReason,
     types::{Instant, LogIndex, LogPosition, OperationTicket},
@@ -53,7 +52,7 @@ impl Node {
     /// Returns the entry that the state machine failed to apply, or `None` if it has not failed.
     #[must_use]
     pub fn apply_halted(&self) -> Option<ApplyFailure> {
-        *self.machine.failed
+        self.machine.failure()
     }
 
     fn check_skip(&self, index: LogIndex, digest: u64) -> Result<(), SkipError> {
@@ -64,9 +63,9 @@ impl Node {
             return Err(SkipError::NotLeader { hint: self.leader_hint() });
         };
 
-        let Some(failure) = self.machine.failed.filter(|failure| failure.index == index) else {
+        let Some(failure) = self.machine.failure().filter(|failure| failure.index == index) else {
             return Err(SkipError::NotHaltedThere {
-                at: self.machine.failed.map(|failure| failure.index),
+                at: self.machine.failure().map(|failure| failure.index),
             });
         };
         if !EntryKind::SKIP.is_known(self.options.level) {
@@ -79,9 +78,8 @@ impl Node {
             // The entry is still being read from disk, so its digest is unknown.
             None => return Err(SkipError::Busy),
         }
-        let is_duplicate = |skip: &&Skip| skip.target == index && skip.digest == digest;
-        if let Some(skip) = self.skips.known.iter().find(is_duplicate) {
-            return Err(SkipError::AlreadyAppended { at: skip.at });
+        if let Some(at) = self.skips.find(index, digest) {
+            return Err(SkipError::AlreadyAppended { at });
         }
 
         // If another member has applied the entry, a client may already have seen its effect.
@@ -114,93 +112,46 @@ impl Node {
     pub(crate) fn on_apply_failed(&mut self, index: LogIndex) -> Result<(), Rejected> {
         // A snapshot being installed may be at an index that a former witness already counts as
         // applied.
-        let is_applied = index <= self.machine.applied && *self.snapshots.installing != Some(index);
-        if is_applied || index > self.machine.emitted {
+        let is_applied =
+            index <= self.machine.applied() && self.snapshots.installing() != Some(index);
+        if is_applied || index > self.machine.emitted() {
             return Err(Rejected::AppliedTooFar);
         }
 
-        if let Some(at) = *self.snapshots.installing {
+        if let Some(at) = self.snapshots.installing() {
             // A snapshot is about to replace the state machine, so an entry's failure is
             // irrelevant. If the install itself failed, retry it.
-            self.snapshots.install_again |= index == at;
+            if index == at {
+                self.snapshots.on_install_failed();
+            }
             return Ok(());
         }
-        if self.machine.failed.is_some() {
+        if self.machine.has_failed() {
             return Err(Rejected::ApplyHalted);
         }
 
         self.on_applied(index.prev())?;
         let digest = self.log.tail().get(index).map(Entry::digest);
-        self.machine.failed.set(Some(ApplyFailure { index, digest }));
-        self.machine.fetched = None;
+        self.machine.fail(ApplyFailure { index, digest });
         self.changed(Changed::LIFECYCLE);
 
-        self.fail_requests_awaiting_apply();
+        self.requests.fail_awaiting_apply(self.log.last_index());
         self.decide_skips();
         Ok(())
-    }
-
-    /// Ends all proposals and reads that wait for the state machine, which applies nothing more
-    /// until a restart.
-    fn fail_requests_awaiting_apply(&mut self) {
-        let ended = &mut self.requests.ended;
-        let outcome = Outcome::Unknown(UnknownReason::ApplyHalted);
-        let last = self.log.last_index();
-        self.requests.tickets.end_covered(last, |range| ended.push((range, outcome)));
-
-        self.refuse_deferred(DeferredRefusal::ApplyHalted);
-        if let Some(reads) = self.requests.reads.allocated() {
-            reads.fail_waiting(ReadFailure::ApplyHalted);
-        }
     }
 
     /// Reads the failed entry from disk if its digest is unknown, because a skip must specify that
     /// digest.
     pub(crate) fn fetch_failed(&mut self) {
-        let Some(ApplyFailure { index, digest: None }) = *self.machine.failed else { return };
+        let Some(ApplyFailure { index, digest: None }) = self.machine.failure() else { return };
         self.fetch_entry(index);
-    }
-
-    /// Records the digest of the failed entry after it has been read from disk.
-    pub(crate) fn on_failed_read(&mut self, entries: &Entries) {
-        if let Some(failure) = self.machine.failed.allocated().and_then(Option::as_mut)
-            && let Some(found) = entries.iter().find(|entry| entry.position.index == failure.index)
-        {
-            failure.digest = Some(found.entry.digest());
-        }
-    }
-
-    /// Records at boot a skip entry at `index` that the snapshot covers. The log may still hold its
-    /// target, which must not be sent to a peer.
-    pub(crate) fn covered_skip_recovered(&mut self, index: LogIndex, payload: &Bytes) {
-        let base = self.log.base().index;
-        if let Some((target, digest)) = decode_skip(payload.clone())
-            && base < target
-            && target < index
-        {
-            self.skips.known.push(Skip { at: index, target, digest, honoured: true, passed: true });
-        }
-    }
-
-    /// Records at boot which decisions to skip an entry the state machine has already obeyed,
-    /// judging by its applied index and the driver's `skipped` list.
-    pub(crate) fn skips_recovered(&mut self, skipped: &[LogIndex]) {
-        let applied = self.machine.applied;
-        for skip in self.skips.known.allocated().into_iter().flatten() {
-            // A state machine only gets past a skip entry if it obeyed that skip.
-            skip.honoured |= skip.at <= applied || skipped.contains(&skip.target);
-        }
     }
 
     /// Returns whether this node, in a group with witnesses, has applied an entry that a skip in
     /// its log targets. It will stop when that skip commits, so it must not become leader.
     pub(crate) fn applied_a_skipped_entry(&self) -> bool {
-        let unexecuted_upto = self.unfilled_stubs();
-        let was_applied = |skip: &Skip| {
-            !skip.honoured && skip.target <= self.machine.applied && skip.target > unexecuted_upto
-        };
         let has_witnesses = !self.configuration.parts().witnesses.is_empty();
-        has_witnesses && self.skips.known.iter().any(was_applied)
+        has_witnesses && self.skips.any_executed(self.machine.applied(), self.unfilled_stubs())
     }
 
     /// Records a skip entry that was appended at `index`.
@@ -209,38 +160,7 @@ impl Node {
             self.halt(HaltReason::UnreadableEntry { index });
             return;
         };
-        if target >= index {
-            // A skip must target an earlier entry. Every node ignores this one.
-            return;
-        }
-
-        self.skips.known.push(Skip { at: index, target, digest, honoured: false, passed: false });
-    }
-
-    /// Updates the skips and clears any covered failure when the snapshot at `index` replaces the
-    /// state machine.
-    pub(crate) fn skips_covered(&mut self, index: LogIndex) {
-        let base = self.log.base().index;
-        if let Some(known) = self.skips.known.allocated() {
-            // Keep a skip whose target is still in the log, so that the target is not sent to a
-            // peer. Also keep a skip that follows the snapshot, because a snapshot between the
-            // target and the skip includes the target's effects.
-            known.retain(|skip| skip.target > base || skip.at > index);
-            for skip in known.iter_mut().filter(|skip| skip.target <= index) {
-                skip.passed = skip.at <= index;
-                skip.honoured = skip.passed;
-            }
-        }
-
-        let failed = self.machine.failed.filter(|failure| failure.index > index);
-        self.machine.failed.set(failed);
-    }
-
-    /// Discards the skips at or above `from` after a log truncation.
-    pub(crate) fn skips_truncated(&mut self, from: LogIndex) {
-        if let Some(known) = self.skips.known.allocated() {
-            known.retain(|skip| skip.at < from);
-        }
+        self.skips.on_appended(index, target, digest);
     }
 
     /// Halts or disables the node if a committed skip targets an entry that its state machine
@@ -255,46 +175,35 @@ impl Node {
         }
 
         let commit = self.commit;
-        let applied = self.machine.applied;
-        let failed = *self.machine.failed;
-        let durable = self.writes.durable();
-        // Entries that a witness counted as applied were never executed, so they cannot have caused
-        // divergence. If it becomes a data member, it gets its state from a snapshot.
-        let unexecuted_upto = self.unfilled_stubs();
-        for skip in self.skips.known.iter().filter(|skip| skip.at <= commit && !skip.honoured) {
-            let is_target = |failure: ApplyFailure| {
-                failure.index == skip.target
-                    && failure.digest.is_none_or(|digest| digest == skip.digest)
-            };
-            if failed.is_some_and(is_target) && skip.at <= durable {
-                let index = skip.target;
-                self.halt(HaltReason::SkipDecided { index });
-                return;
-            }
+        let applied = self.machine.applied();
+        let execution = Execution {
+            commit,
+            durable: self.writes.durable(),
+            applied,
+            // Entries that a witness counted as applied were never executed, so they cannot have caused
+            // divergence. If it becomes a data member, it gets its state from a snapshot.
+            unexecuted_upto: self.unfilled_stubs(),
+            failure: self.machine.failure(),
+        };
 
-            if skip.target <= applied && skip.target > unexecuted_upto {
-                let index = skip.target;
+        match self.skips.first_missed(execution) {
+            Some(MissedSkip::Failed(index)) => self.halt(HaltReason::SkipDecided { index }),
+            Some(MissedSkip::Applied { target: index, is_durable }) => {
                 if index <= self.snapshots.newest_index() {
                     self.disable_for(DisableReason::SkipAfterApply { index });
-                } else if skip.at <= durable {
+                } else if is_durable {
                     // The node learned of the skip only after applying the entry. Rebuilding the
                     // state machine from the snapshot undoes that.
                     self.halt(HaltReason::SkipDecided { index });
                 }
-                return;
             }
+            None => self.skips.mark_passed(
+                commit,
+                self.machine.emitted(),
+                applied,
+                self.log.base().index,
+            ),
         }
-
-        // A committed skip that the state machine has passed matters only for peers that might
-        // still be sent its target.
-        let emitted = self.machine.emitted;
-        let base = self.log.base().index;
-        for skip in self.skips.known.allocated().into_iter().flatten() {
-            let passed = skip.at <= commit && skip.target <= applied && skip.at <= emitted;
-            skip.passed |= passed;
-            skip.honoured |= passed;
-        }
-        self.skips.known.retain(|skip| !skip.passed || skip.target > base);
     }
 
     /// Returns the highest index that cannot be sent to peers, because it is compacted, a stub, or
@@ -313,7 +222,7 @@ impl Node {
     /// need the peer's acknowledgement.
     #[cold]
     fn can_send_snapshot_past(&self, index: LogIndex) -> bool {
-        let can_take = self.machine.failed.is_none() && !self.is_blocked_by_second_skip();
+        let can_take = !self.machine.has_failed() && !self.is_blocked_by_second_skip();
 
         can_take || self.snapshots.newest_index() >= index
     }
@@ -332,7 +241,7 @@ impl Node {
         // does not wait if that snapshot ends between an entry and its skip, and so cannot be sent.
         let is_futile = self.is_overdue() || self.skips.straddle(self.snapshots.newest_index());
 
-        is_futile && self.skips.blocks_snapshot(self.machine.emitted, self.commit)
+        is_futile && self.skips.blocks_snapshot(self.machine.emitted(), self.commit)
     }
 
     /// Returns the commit index to put in an append to `peer` that ends at index `end`.
@@ -382,9 +291,9 @@ mod tests {
         let boot = Boot::new(BootId(1), 1, hard, voters);
         let mut node = Node::boot(Options::default(), boot, Instant(0)).unwrap();
 
-        for (target, recorded) in [(9, 0), (5, 0), (4, 0), (3, 1)] {
+        for (target, recorded) in [(9, false), (5, false), (4, false), (3, true)] {
             node.skip_appended(LogIndex(4), &encode_skip(LogIndex(target), 7));
-            assert_eq!((node.skips.known.len(), *node.halted), (recorded, None), "{target}");
+            assert_eq!((!node.skips.is_empty(), *node.halted), (recorded, None), "{target}");
         }
     }
 }

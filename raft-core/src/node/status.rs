@@ -3,7 +3,7 @@
 use alloc::{sync::Arc, vec::Vec};
 
 use crate::{
-    error::{HaltReason, Rejected},
+    error::HaltReason,
     input::Accepted,
     log::Entry,
     membership::configuration::{ConfigLevel, Configuration},
@@ -13,7 +13,7 @@ use crate::{
     settings::Settings,
     snapshot::meta::SnapshotMeta,
     status::{Counters, Look, PeerStatus, Queues, Status},
-    types::{Incarnation, Instant, LogIndex, LogPosition, NodeId, Origin, Role, Term},
+    types::{Incarnation, Instant, LogIndex, LogPosition, NodeId, Origin, Priority, Role, Term},
 };
 
 impl Node {
@@ -21,10 +21,9 @@ impl Node {
     /// and also works after a halt.
     #[must_use]
     pub fn status(&self) -> Status {
-        let rejections = Rejected::ALL.iter().copied().zip(self.rejections.iter().copied());
         let configuration_index = self.markers.history.newest().index;
-        let [writing_since, machine_since] = self.open_since();
-        let is_installing = self.snapshots.installing.is_some();
+        let [writing_since, machine_since] = self.watchdog.open_since(self.workload());
+        let is_installing = self.snapshots.installing().is_some();
 
         Status {
             now: self.now,
@@ -40,7 +39,7 @@ impl Node {
             lifecycle: self.lifecycle(),
             disabled: self.disabled(),
             halted: *self.halted,
-            apply_halted: *self.machine.failed,
+            apply_halted: self.machine.failure(),
             term: self.hard.term,
             vote: self.hard.vote,
             leader: self.leader_hint(),
@@ -48,14 +47,14 @@ impl Node {
             transfer: self.transfer_status(),
             contact: self.contact.map(|(_, at)| at),
             votes: self.votes(),
-            snapshot: self.snapshots.newest.as_ref().map(|meta| meta.position),
+            snapshot: self.snapshots.newest().map(|meta| meta.position),
             first: self.log.base().index.next(),
             last: self.log.last(),
             durable: self.writes.durable(),
             verified: self.verified,
             commit: self.commit,
             known_commit: self.known_commit(),
-            applied: self.machine.applied,
+            applied: self.machine.applied(),
             configuration: self.configuration.clone(),
             configuration_index,
             configuration_committed: configuration_index <= self.commit,
@@ -67,12 +66,12 @@ impl Node {
             limits: (*self.options).clone(),
             transferring: self.transferring(),
             quorum_contact: match &self.role {
-                RoleState::Leader(leader) if self.halted.is_none() => Some(leader.contact),
+                RoleState::Leader(leader) if self.halted.is_none() => Some(leader.rounds.contact()),
                 _ => None,
             },
             counters: *self.counters,
-            rejections: rejections.filter(|(_, count)| *count > 0).collect(),
-            clock_regressions: self.clock_regressions,
+            rejections: self.diagnostics.rejections().collect(),
+            clock_regressions: self.diagnostics.clock_regressions(),
             stall: self.stall(),
             writing_since,
             applying_since: if is_installing { None } else { machine_since },
@@ -85,10 +84,10 @@ impl Node {
     #[doc(hidden)]
     #[must_use]
     pub fn lag_ns(&self) -> u64 {
-        if self.machine.applied >= self.known_commit() {
+        if self.machine.applied() >= self.known_commit() {
             return 0;
         }
-        self.heard.age_ns(self.now, self.machine.applied).unwrap_or(u64::MAX)
+        self.heard.age_ns(self.now, self.machine.applied()).unwrap_or(u64::MAX)
     }
 
     /// Returns the nodes that have granted a vote or pre-vote in the current election, in ascending
@@ -113,8 +112,8 @@ impl Node {
     #[must_use]
     #[inline]
     pub fn queues(&self) -> Queues {
-        let (unapplied, unapplied_bytes) = self.apply_backlog();
-        let applying_from = self.machine.applied.max(self.snapshots.installing_index());
+        let (unapplied, unapplied_bytes) = self.machine.backlog(self.commit);
+        let applying_from = self.machine.applied().max(self.snapshots.installing_index());
 
         Queues {
             tail_entries: self.log.tail().entries(),
@@ -122,11 +121,11 @@ impl Node {
             persists: self.writes.open(),
             reads: self.requests.reads.len(),
             proposals: self.requests.tickets.pending_count(),
-            buffered: self.requests.deferred.high.len(),
-            deferred: self.requests.deferred.low.len(),
+            buffered: self.requests.deferred.count(Priority::High),
+            deferred: self.requests.deferred.count(Priority::Low),
             deferred_bytes: self.requests.deferred.waiting_bytes(),
             operations: self.requests.operations.open_count(),
-            applying: self.machine.emitted.since(applying_from),
+            applying: self.machine.emitted().since(applying_from),
             unapplied,
             unapplied_bytes,
             outbox: self.outbox.len() as u64,
@@ -181,7 +180,7 @@ impl Node {
 
     /// Returns the highest commit index that this node knows of, which may be beyond its log.
     pub(crate) fn known_commit(&self) -> LogIndex {
-        self.commit.max(self.heard.commit)
+        self.commit.max(self.heard.reported())
     }
 
     pub(crate) fn shared_options(&self) -> Arc<Options> {
@@ -241,7 +240,7 @@ impl Node {
     /// Returns the highest index that the state machine has applied.
     #[must_use]
     pub const fn applied(&self) -> LogIndex {
-        self.machine.applied
+        self.machine.applied()
     }
 
     /// Returns the highest log index that is durable on this node.
@@ -345,7 +344,7 @@ impl Node {
     /// Returns the metadata of the newest durable snapshot, if there is one.
     #[must_use]
     pub fn snapshot(&self) -> Option<&SnapshotMeta> {
-        self.snapshots.newest.as_deref()
+        self.snapshots.newest()
     }
 
     /// Returns the label of the last log entry, from which a proposer can compute the next label.

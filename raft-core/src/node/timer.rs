@@ -10,22 +10,10 @@ use crate::{
     types::{Instant, Role},
 };
 
-/// A range of election timeouts that is narrower than the shortest timeout divided by this does not
-/// separate candidates.
-const NARROW_RANGE_DIVISOR: u64 = 16;
-
 /// Moves the deadline `at` to `other` if that is earlier.
 fn lower_to(at: &mut Instant, other: Option<Instant>) {
     if let Some(other) = other {
         *at = (*at).min(other);
-    }
-}
-
-/// Scales an election timeout by `10 / priority`. Priority 0 is not scaled.
-pub(crate) fn stretch(wait_ns: u64, priority: u8) -> u64 {
-    match u64::from(priority) {
-        0 | 10.. => wait_ns,
-        tenths => wait_ns.checked_div(tenths).unwrap_or(wait_ns).saturating_mul(10),
     }
 }
 
@@ -54,33 +42,31 @@ impl Node {
         let mut at = match &self.role {
             RoleState::Leader(leader) => {
                 let mut at = leader.heartbeat_at;
-                lower_to(&mut at, leader.notice_at);
+                lower_to(&mut at, leader.notice.deadline());
                 if self.options.check_quorum {
-                    at = at.min(leader.quorum_deadline(self.options.quorum_period()));
+                    at = at.min(leader.rounds.quorum_deadline(self.options.quorum_period()));
                 }
                 for peer in &self.peers {
                     lower_to(&mut at, peer.progress.fetch.deadline());
                 }
                 at
             }
-            RoleState::Follower => self.election.at,
+            RoleState::Follower => self.election.deadline(),
             RoleState::PreCandidate { .. } | RoleState::Candidate(_) => {
-                self.election.at.min(self.election.retry_at)
+                self.election.deadline().min(self.election.retry_at())
             }
         };
 
         lower_to(&mut at, self.machine.fetch.deadline());
         lower_to(&mut at, self.requests.tickets.deadline());
-        lower_to(&mut at, self.snapshot_deadline());
+        lower_to(&mut at, self.snapshots.deadline());
         if self.fast {
             return Some(at);
         }
 
         lower_to(&mut at, self.transfer_deadline());
         lower_to(&mut at, self.change_deadline());
-        lower_to(&mut at, self.deferred_deadline());
-        lower_to(&mut at, self.reads_deadline());
-        lower_to(&mut at, self.operations_deadline());
+        lower_to(&mut at, self.requests.deadline());
         Some(at)
     }
 
@@ -89,36 +75,14 @@ impl Node {
     pub(crate) fn is_only_timer(&self) -> bool {
         self.machine.fetch.deadline().is_none()
             && self.requests.tickets.is_empty()
-            && self.snapshot_deadline().is_none()
+            && self.snapshots.deadline().is_none()
     }
 
     /// Restarts the election timer with a newly randomized timeout (hashicorp/raft #50), scaled by
     /// the node's priority.
     #[inline(always)]
     pub(crate) fn restart_election_timer(&mut self) {
-        let range = self.election_range();
-        let timeout_ns = self.election.jitter.between(range.min_ns, range.max_ns);
-        self.election.at = self.now.plus(stretch(timeout_ns, self.options.priority));
-    }
-
-    /// Shortens the running election timer if the current priority has stretched it beyond any timeout
-    /// of the `new_priority`.
-    pub(crate) fn adapt_election_timer(&mut self, new_priority: u8) {
-        let max_ns = self.election_range().max_ns;
-        let longest_ns = stretch(max_ns, new_priority);
-        if longest_ns < stretch(max_ns, self.options.priority) {
-            self.election.at = self.election.at.min(self.now.plus(longest_ns));
-        }
-    }
-
-    /// Adds a random delay to a repeated candidacy if the election timeouts leave almost no range.
-    /// With `election_min_ns == election_max_ns`, candidates would otherwise split the vote forever.
-    pub(crate) fn spread_candidates(&mut self) {
-        let min = self.options.election_min_ns;
-        let max = self.options.election_max_ns;
-        if max.saturating_sub(min) < min / NARROW_RANGE_DIVISOR {
-            self.election.at = self.election.at.plus(self.election.jitter.between(0, min));
-        }
+        self.election.restart(self.now, self.election_range(), self.options.priority);
     }
 
     /// Restarts a follower's election timer after the settings changed. The running timer was
@@ -146,16 +110,17 @@ impl Node {
             fetch.on_time(now);
         }
 
-        self.on_snapshot_tick();
+        if self.snapshots.on_tick(now) {
+            self.leave_fast_path();
+        }
         if !self.fast {
             self.on_transfer_tick();
             self.on_change_tick();
-            self.on_deferred_tick();
-            self.on_reads_tick();
-            self.on_operations_tick();
+            self.requests.on_tick(now, self.options.heartbeat_ns);
         }
 
-        if self.role() == Role::Follower && now >= self.election.at && self.leader.is_some() {
+        if self.role() == Role::Follower && now >= self.election.deadline() && self.leader.is_some()
+        {
             // The leader has been silent for an election timeout. A follower that does not campaign
             // must also stop naming it. The vote promise to that leader is kept.
             self.become_follower(self.hard.term, None);
@@ -163,32 +128,19 @@ impl Node {
 
         match self.role() {
             Role::Leader => self.on_leader_tick(),
-            _ if now >= self.election.at && self.is_vote_unpersisted() => {
+            _ if now >= self.election.deadline() && self.is_vote_unpersisted() => {
                 // Do not start a new term while the vote is being persisted. Each term needs
                 // another write, so with a disk slower than the election timeout no election would
                 // ever finish.
                 self.restart_election_timer();
             }
-            _ if now >= self.election.at => self.on_election_timeout(),
+            _ if now >= self.election.deadline() => self.on_election_timeout(),
             Role::Follower => {}
             Role::PreCandidate | Role::Candidate => {
-                if now >= self.election.retry_at {
+                if now >= self.election.retry_at() {
                     self.repeat_vote_requests();
                 }
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_low_priority_stretches_the_wait() {
-        let waits = [10, 5, 4, 2, 1].map(|priority| stretch(1_000, priority));
-        assert_eq!(waits, [1_000, 2_000, 2_500, 5_000, 10_000]);
-        assert_eq!(stretch(1_000, 0), 1_000, "priority 0 is not scaled");
-        assert_eq!(stretch(u64::MAX, 1), u64::MAX);
     }
 }

@@ -34,7 +34,7 @@ impl Node {
                 }
                 if was_newcomer && !self.writes.is_newcomer(&self.hard) {
                     // The leader may be waiting to learn that this node can now vote.
-                    self.report_match();
+                    self.answer.force_match();
                 }
 
                 self.settle_candidacy();
@@ -105,32 +105,15 @@ impl Node {
             self.hard.record().committed = LogPosition::new(term, self.commit);
         }
 
-        let newest = self.markers.newest;
-        let covered = self.snapshots.newest_index();
         let record = self.hard.record();
-        record.marker = newest;
-        record.markers.clear();
-
-        if let Some(places) = self.markers.places.allocated() {
-            places.cover(covered);
-            record.markers.set(places.before(newest.index));
-            self.markers.places.free_if_empty();
-        }
+        self.markers.record_in(record, self.snapshots.newest_index());
         record.grown_bytes = self.snapshots.grown_bytes();
-    }
-
-    /// Returns whether a committed marker is above the commit position in the hard state, so that a
-    /// write is needed for a restart to know about it.
-    pub(crate) fn is_decision_unwritten(&self) -> bool {
-        self.markers.decided > self.hard.committed.index
     }
 
     /// Returns whether the hard state's summary of the log is outdated and must be included in the
     /// next write.
     pub(crate) fn is_log_summary_outdated(&self) -> bool {
-        self.is_decision_unwritten()
-            || self.markers.newest != self.hard.marker
-            || self.has_grown_unwritten()
+        !self.markers.are_recorded_in(&self.hard) || self.has_grown_unwritten()
     }
 
     /// Returns the disk watermark to record: a log position that is known to be durable.

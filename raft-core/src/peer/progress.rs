@@ -166,7 +166,7 @@ impl Progress {
     fn on_sent_before_snapshot(&mut self, last: LogIndex) {
         self.probing = true;
         if let Some(log) = &mut self.supply.stored_log {
-            log.sent = last;
+            log.on_sent(last);
         }
     }
 

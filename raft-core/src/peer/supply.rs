@@ -1,9 +1,9 @@
 //! The leader's record of the snapshots that a peer needs and has been sent.
 
 use crate::{
-    base::lazy::Empty,
+    base::{digest::digest_fields, lazy::Empty},
     snapshot::meta::SnapshotMeta,
-    types::{Incarnation, Instant, LogIndex},
+    types::{Incarnation, Instant, LogIndex, LogPosition},
 };
 
 /// A peer's snapshot requirements, transfer history and retry state.
@@ -90,40 +90,144 @@ pub(crate) const REQUESTS_MAX: u32 = 8;
 /// A snapshot transfer in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct OutgoingSnapshot {
-    pub(crate) number: u64,
-    pub(crate) meta: SnapshotMeta,
+    number: u64,
+    meta: SnapshotMeta,
     /// When to repeat the `SendSnapshot` output with the same id, in case the driver dropped it.
-    pub(crate) again_at: Instant,
+    again_at: Instant,
     /// The current standstill, as far as it falls into this transfer.
-    pub(crate) standstill: Option<Standstill>,
+    standstill: Option<Standstill>,
 }
 
 impl OutgoingSnapshot {
+    /// Starts the transfer `number` of the snapshot `meta`. Its request is repeated at `again_at`.
+    pub(crate) const fn new(number: u64, meta: SnapshotMeta, again_at: Instant) -> Self {
+        Self { number, meta, again_at, standstill: None }
+    }
+
+    /// Returns the number that identifies the transfer in the driver's reports.
+    pub(crate) const fn number(&self) -> u64 {
+        self.number
+    }
+
+    pub(crate) const fn position(&self) -> LogPosition {
+        self.meta.position
+    }
+
     pub(crate) const fn index(&self) -> LogIndex {
         self.meta.index()
+    }
+
+    /// Returns the number and metadata of the transfer if its request must be repeated at `now`, and
+    /// schedules the next repetition for `again_at`.
+    pub(crate) fn take_repetition(
+        &mut self,
+        now: Instant,
+        again_at: Instant,
+    ) -> Option<(u64, SnapshotMeta)> {
+        if now < self.again_at {
+            return None;
+        }
+        self.again_at = again_at;
+        Some((self.number, self.meta.clone()))
+    }
+
+    /// Records the leader's `commit` index at `now`, and whether the group waits for it to rise.
+    pub(crate) fn watch_commit(&mut self, commit: LogIndex, is_awaited: bool, now: Instant) {
+        self.standstill = Standstill::observe(self.standstill, commit, is_awaited, now);
+    }
+
+    /// Returns whether a standstill has lasted for `timeout_ns` nanoseconds during this transfer. The
+    /// peer's disk may hang, while another voter could restore the quorum.
+    pub(crate) fn is_overdue(&self, now: Instant, timeout_ns: u64) -> bool {
+        self.standstill.is_some_and(|standstill| now.since(standstill.since) >= timeout_ns)
     }
 }
 
 /// A period in which the commit index has stayed at `commit`, although entries were waiting or no
 /// quorum could have acknowledged any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Standstill {
-    pub(crate) commit: LogIndex,
-    pub(crate) since: Instant,
+struct Standstill {
+    commit: LogIndex,
+    since: Instant,
+}
+
+impl Standstill {
+    /// Returns the standstill at `now`, which continues the `earlier` one if `commit` has not changed.
+    /// There is none unless the group waits for a commit (`is_awaited`).
+    fn observe(
+        earlier: Option<Self>,
+        commit: LogIndex,
+        is_awaited: bool,
+        now: Instant,
+    ) -> Option<Self> {
+        if !is_awaited {
+            return None;
+        }
+        match earlier {
+            Some(earlier) if earlier.commit == commit => Some(earlier),
+            _ => Some(Self { commit, since: now }),
+        }
+    }
 }
 
 /// The leader's record of the log of a former witness that waits for its data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StoredLog {
     /// The highest index that is durable on the peer and matches the leader's log.
-    pub(crate) index: LogIndex,
+    index: LogIndex,
     /// The last index of the latest entries that the peer was sent while it needed a snapshot.
-    pub(crate) sent: LogIndex,
+    sent: LogIndex,
     /// The time from which those entries count as lost.
-    pub(crate) resend_at: Instant,
+    resend_at: Instant,
     /// The current standstill, as far as the peer's reports have seen it.
-    pub(crate) standstill: Option<Standstill>,
+    standstill: Option<Standstill>,
 }
+
+impl StoredLog {
+    /// Returns the highest index that is durable on the peer and matches the leader's log.
+    pub(crate) const fn index(&self) -> LogIndex {
+        self.index
+    }
+
+    /// Records the peer's report that it has stored the log up to `index`. `commit` is the leader's
+    /// commit index, and `is_awaited` is whether entries wait for it to rise.
+    pub(crate) fn on_report(
+        &mut self,
+        index: LogIndex,
+        commit: LogIndex,
+        is_awaited: bool,
+        now: Instant,
+    ) {
+        self.standstill = Standstill::observe(self.standstill, commit, is_awaited, now);
+        self.index = self.index.max(index);
+    }
+
+    /// Records that the peer was sent entries up to `last`.
+    pub(super) const fn on_sent(&mut self, last: LogIndex) {
+        self.sent = last;
+    }
+
+    /// Makes the entries in flight count as lost from `at` onwards.
+    pub(crate) const fn expect_report_by(&mut self, at: Instant) {
+        self.resend_at = at;
+    }
+
+    /// Returns whether the peer has stored all entries that it was sent, or they count as lost.
+    pub(crate) fn awaits_entries(&self, now: Instant) -> bool {
+        self.index >= self.sent || now >= self.resend_at
+    }
+
+    /// Returns whether the commit index has stayed at `commit` for `timeout_ns` nanoseconds.
+    pub(crate) fn is_overdue(&self, commit: LogIndex, now: Instant, timeout_ns: u64) -> bool {
+        self.standstill.is_some_and(|standstill| {
+            standstill.commit == commit && now.since(standstill.since) >= timeout_ns
+        })
+    }
+}
+
+digest_fields!(OutgoingSnapshot { number, meta: whole, again_at, standstill });
+digest_fields!(Standstill { commit, since });
+digest_fields!(StoredLog { index, sent, resend_at, standstill });
 
 /// The maximum number of times that the retry delay doubles.
 const BACK_OFF_MAX: u32 = 5;

@@ -8,8 +8,8 @@ use crate::{base::lazy::Empty, types::LogIndex};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Backlog {
     /// The counted ranges, each as its last index and its bytes. A range is released as a whole.
-    pub(crate) counted: VecDeque<(LogIndex, u64)>,
-    pub(crate) bytes: u64,
+    counted: VecDeque<(LogIndex, u64)>,
+    bytes: u64,
 }
 
 /// The maximum number of separate ranges. Further bytes are merged into the newest.
@@ -20,6 +20,17 @@ impl Empty for Backlog {
 }
 
 impl Backlog {
+    /// Returns the payload bytes of all counted ranges.
+    #[inline(always)]
+    pub(crate) const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    #[inline(always)]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.counted.is_empty()
+    }
+
     /// Releases the ranges that end at or below `emitted`, the last index emitted for applying.
     pub(crate) fn release_upto(&mut self, emitted: LogIndex) {
         while let Some((upto, bytes)) = self.counted.front().copied() {

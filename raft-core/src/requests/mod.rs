@@ -9,6 +9,8 @@ pub(crate) mod follower_reads;
 pub(crate) mod group;
 pub(crate) mod leadership;
 pub(crate) mod operations;
+pub(crate) mod outcomes;
+pub(crate) mod pending;
 pub(crate) mod proposal;
 pub(crate) mod read;
 pub(crate) mod read_queue;

@@ -15,22 +15,22 @@ use crate::{
 /// The proposals that this node accepted during one term as leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Leadership {
-    pub(crate) term: Term,
+    term: Term,
     /// The index of the leader's first entry in its term, which is not a caller's proposal.
-    pub(crate) opening: LogIndex,
+    opening: LogIndex,
     /// The ticket that corresponds to the leader's first entry. Later entries have
     /// consecutive tickets.
     base: Ticket,
     /// The last index appended in this term that is not known to be superseded.
-    pub(crate) last: LogIndex,
+    last: LogIndex,
     /// The index up to which all proposals have ended.
-    pub(crate) ended: LogIndex,
+    ended: LogIndex,
     /// The indexes above `ended` of the internal entries, which the node appended for itself rather
     /// than for a caller, in ascending order.
     core: VecDeque<LogIndex>,
     /// When the remaining proposals end with an unknown outcome. `None` while the node is still
     /// leader.
-    pub(crate) expires: Option<Instant>,
+    expires: Option<Instant>,
 }
 
 impl Leadership {

@@ -15,7 +15,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KnownCommit {
     /// The highest commit index that the current term's leader has reported.
-    pub(crate) commit: LogIndex,
+    commit: LogIndex,
     /// The time of the newest sample that the state machine has reached, or 0 for none.
     held: Instant,
     /// The time of the next sample, which takes effect once `committed` is applied, or 0 for none.
@@ -25,6 +25,18 @@ pub(crate) struct KnownCommit {
 }
 
 impl KnownCommit {
+    /// Returns the highest commit index that the current term's leader has reported.
+    #[inline(always)]
+    pub(crate) const fn reported(&self) -> LogIndex {
+        self.commit
+    }
+
+    /// Records the `commit` index of a message from the leader, which may have been delayed.
+    #[inline(always)]
+    pub(crate) fn on_reported(&mut self, commit: LogIndex) {
+        self.commit = self.commit.max(commit);
+    }
+
     /// Records that at time `at`, nothing above `committed` was committed. The sample is ignored
     /// until the `applied` index has reached the previous one.
     #[inline(always)]

@@ -2,6 +2,11 @@
 
 pub(crate) mod answer;
 pub(crate) mod clock;
+pub(crate) mod election;
 pub(crate) mod heard;
+pub(crate) mod notice;
+pub(crate) mod promise;
+pub(crate) mod rivalry;
+pub(crate) mod rounds;
 pub(crate) mod state;
 pub(crate) mod transfer;

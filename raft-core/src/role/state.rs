@@ -2,12 +2,16 @@
 //!
 //! Role transitions are implemented in `node/role.rs`.
 
-use alloc::{boxed::Box, collections::VecDeque};
+use alloc::boxed::Box;
 
 use crate::{
+    base::digest::digest_fields,
     role::{
         clock::LeaderClock,
-        transfer::{AbortedTransfers, Transfer},
+        notice::CommitNotice,
+        rivalry::Rivalry,
+        rounds::Rounds,
+        transfer::{AbortedTransfers, EndedTransfer, Transfers},
     },
     types::{Instant, LogIndex, Term},
 };
@@ -26,14 +30,15 @@ pub(crate) enum RoleState {
     Leader(Box<Leader>),
 }
 
-/// The state from which a candidate computes its delay after a split vote.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Rivalry {
-    /// Whether a rival has a more up-to-date log, or an equal one and a lower id.
-    pub(crate) is_outranked: bool,
-    /// The time from the start of the election to its first rejection, or 0. Two nodes that start an
-    /// election within this time split the vote.
-    pub(crate) window_ns: u64,
+impl RoleState {
+    /// Returns the leader's state, or `None` in any other role.
+    #[inline(always)]
+    pub(crate) fn leader(&self) -> Option<&Leader> {
+        match self {
+            Self::Leader(leader) => Some(leader),
+            _ => None,
+        }
+    }
 }
 
 /// The state of a leader, apart from the progress of its peers.
@@ -41,55 +46,41 @@ pub(crate) struct Rivalry {
 pub(crate) struct Leader {
     /// The index of the first entry that this leader appended in its term.
     pub(crate) opening: LogIndex,
-    /// The latest heartbeat round started.
-    pub(crate) round: u64,
-    /// The rounds that no quorum has acknowledged yet, each with its start time.
-    pub(crate) open_rounds: VecDeque<(u64, Instant)>,
-    /// The latest round acknowledged by a quorum.
-    pub(crate) quorum_round: u64,
-    /// The start time of the latest round acknowledged by a quorum, or a lower bound on it, at
-    /// which this node is known to have been leader. Initially the time of its election.
-    pub(crate) contact: Instant,
+    pub(crate) rounds: Rounds,
     pub(crate) heartbeat_at: Instant,
-    /// When to send a new commit index in an empty append, if no other append has carried it by
-    /// then.
-    pub(crate) notice_at: Option<Instant>,
-    /// Whether the commit index must be sent when outputs are next built.
-    pub(crate) notice_due: bool,
-    pub(crate) transfer: Option<Box<Transfer>>,
-    /// The number of leadership transfers started in this term.
-    pub(crate) transfers: u64,
+    pub(crate) notice: CommitNotice,
+    pub(crate) transfers: Transfers,
     /// The aborted transfers whose `TimeoutNow` message may still be in flight.
     pub(crate) aborted_transfers: AbortedTransfers,
-    /// The last round that cannot support a lease, because the clock went backwards after it
-    /// started.
-    pub(crate) lease_from: u64,
     pub(crate) clock: LeaderClock,
-    /// The earliest start of the check-quorum period. New settings and `Input::Resume` advance it.
-    pub(crate) quorum_period_from: Instant,
     /// When the active configuration took effect on this leader.
     pub(crate) configuration_since: Instant,
-    /// The earliest time at which this leader may again start a transfer on its own initiative.
-    pub(crate) offer_at: Instant,
     /// How long this leader's election took, in nanoseconds from its own vote. A successor is
     /// expected to need as long.
     pub(crate) elected_in_ns: u64,
 }
 
 impl Leader {
-    /// Returns when check-quorum expires, given a period of `period_ns` nanoseconds.
-    #[inline(always)]
-    pub(crate) fn quorum_deadline(&self, period_ns: u64) -> Instant {
-        self.contact.max(self.quorum_period_from).plus(period_ns)
-    }
-
-    /// Returns the latest stored time that is not after the start of `round`, or `None` if a quorum
-    /// has already acknowledged a later round.
-    pub(crate) fn began(&self, round: u64) -> Option<Instant> {
-        if round < self.quorum_round {
-            return None;
+    /// Aborts the transfer in progress, if any, and returns it. If `TimeoutNow` was already sent, it
+    /// may still arrive at any time, so the leader keeps tracking it.
+    pub(crate) fn abort_transfer(&mut self) -> Option<EndedTransfer> {
+        let transfer = self.transfers.end()?;
+        if let Some(announced) = transfer.announced {
+            let from_round = self.rounds.latest().saturating_add(1);
+            self.aborted_transfers.add(transfer.to, announced.index, from_round);
         }
-        let known = self.open_rounds.iter().rev().find(|(number, _)| *number <= round);
-        Some(known.map_or(self.contact, |(_, began)| *began))
+        Some(transfer)
     }
 }
+
+digest_fields!(Leader {
+    opening,
+    rounds,
+    heartbeat_at,
+    notice,
+    transfers,
+    aborted_transfers: whole,
+    clock,
+    configuration_since,
+    elected_in_ns
+});

@@ -7,7 +7,9 @@
 pub(crate) mod catalogue;
 pub(crate) mod choose;
 pub mod chunk;
+mod emitted;
 pub(crate) mod meta;
+mod policy;
 pub(crate) mod sizes;
 pub(crate) mod state;
 pub(crate) mod stored;

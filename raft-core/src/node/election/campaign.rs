@@ -8,14 +8,11 @@ use crate::{
     error::Rejected,
     membership::seat::Seat,
     message::{Message, PreVote, PreVoteReply, RequestVote, RoundId, VoteReply},
-    node::{Node, timer::stretch},
+    node::Node,
     peer::Peer,
-    role::state::RoleState,
+    role::{election::OTHERS_FIRST_TIMEOUTS, state::RoleState},
     types::{Incarnation, NUMBER_MAX, NodeId, Role, Term},
 };
-
-/// How long a less suitable node defers to better candidates, in maximum election timeouts.
-const OTHERS_FIRST_TIMEOUTS: u64 = 4;
 
 /// How long a former leader waits for its successor, in maximum election timeouts.
 const SUCCESSOR_TIMEOUTS: u64 = 2;
@@ -23,12 +20,6 @@ const SUCCESSOR_TIMEOUTS: u64 = 2;
 /// The time without a leader, in maximum election timeouts, after which a node also sends its
 /// requests to learners.
 const LEADERLESS_TIMEOUTS: u64 = 10;
-
-/// The number of lost elections after which the randomized backoff stops growing.
-const SLOW_LOSSES_MAX: u8 = 8;
-
-/// The factor by which each lost election widens the range of the randomized backoff.
-const BACKOFF_FACTOR: u64 = 16;
 
 impl Node {
     /// Handles expiry of the election timer, starting an election unless something requires the
@@ -38,7 +29,7 @@ impl Node {
         // disk, because entries appended by a new leader or a forced recovery inherit it.
         self.request_last_label();
         if self.awaits_last_label() {
-            self.election.at = self.now.plus(self.options.heartbeat_ns);
+            self.election.expire_at(self.now.plus(self.options.heartbeat_ns));
             return;
         }
 
@@ -57,17 +48,17 @@ impl Node {
             return;
         }
 
-        let delay_ns = self.wait_for_better_candidates().saturating_add(self.wait_after_split());
-        if delay_ns > 0 && !self.election.waited {
-            self.election.waited = true;
-            self.election.at = self.now.plus(delay_ns);
+        let delay_ns = self
+            .wait_for_better_candidates()
+            .saturating_add(self.election.wait_after_split(&self.role, &self.options));
+        if self.election.delay_once(self.now, delay_ns) {
             return;
         }
 
         if let Some(until) = self.bound_until() {
             // Campaigning means voting for oneself, so wait until the node's promise not to elect
             // another leader expires.
-            self.election.at = until;
+            self.election.expire_at(until);
             return;
         }
 
@@ -88,7 +79,7 @@ impl Node {
     /// campaign and has no leader may have been removed while it was offline, in which case the
     /// recipients respond with `NotMember`.
     fn query_own_membership(&mut self) {
-        if !self.changes.knows_removal || self.awaits_commit_of_removal() {
+        if !self.own_membership.knows_removal() || self.awaits_commit_of_removal() {
             let includes_learners = self.queries_learners();
             self.query_peers(|seat| seat.is_voter() || includes_learners);
         }
@@ -125,19 +116,7 @@ impl Node {
     /// would finish within the normal timeout. The extension is random, because two candidates
     /// whose timeouts differ by less than one write would keep splitting the vote.
     pub(crate) fn on_own_vote_durable(&mut self) {
-        self.extend_election_timeout(self.now.since(self.role_since));
-    }
-
-    /// Extends the election timer after this node sent a granted vote, in proportion to how long
-    /// the vote took to persist. Otherwise, if the candidate loses, several voters would campaign
-    /// within one write latency of each other. The measured time is capped at the maximum election
-    /// timeout, because a longer write may have been an outage.
-    pub(crate) fn on_vote_sent(&mut self) {
-        let write_ns = self.now.since(self.election.retry_at);
-        self.election.retry_at = self.now;
-
-        self.extend_election_timeout(write_ns.min(self.options.election_max_ns));
-        self.defer_to_successor();
+        self.election.extend(self.now, self.now.since(self.role_since), &self.options);
     }
 
     /// Lets the other voters time out first if this node has just given up leadership on request.
@@ -146,56 +125,10 @@ impl Node {
     /// from their promise. This node would then probably win again, because no promise holds
     /// against it.
     pub(crate) fn defer_to_successor(&mut self) {
-        if self.handover.watched.is_some() {
+        if self.handover.watched_target().is_some() {
             let wait_ns = self.options.election_max_ns.saturating_mul(SUCCESSOR_TIMEOUTS);
-            self.election.at = self.election.at.max(self.now.plus(wait_ns));
+            self.election.postpone_to(self.now.plus(wait_ns));
         }
-    }
-
-    /// If the election timer would expire within two writes of `write_ns` each, sets it to a random
-    /// time between two and six such writes, or more after lost elections.
-    pub(crate) fn extend_election_timeout(&mut self, write_ns: u64) {
-        let min_ns = write_ns.saturating_mul(2);
-        if self.now.plus(min_ns) <= self.election.at {
-            return;
-        }
-
-        let max_ns = write_ns.saturating_mul(6).saturating_add(self.split_vote_backoff(write_ns));
-        let timeout_ns = self.election.jitter.between(min_ns, max_ns);
-        self.election.at = self.now.plus(timeout_ns);
-    }
-
-    /// Returns by how much the lost elections widen the range of an extended timeout.
-    ///
-    /// Nodes that time out within one write of each other both campaign. If a quorum needs all of
-    /// three nodes, more than half of their elections split in the initial range.
-    fn split_vote_backoff(&self, write_ns: u64) -> u64 {
-        // A longer write may have been an outage.
-        let step_ns = write_ns.min(self.options.election_max_ns).saturating_mul(2);
-        step_ns.saturating_mul(self.election.slow_losses.into())
-    }
-
-    /// Shortens an extended election timer after the first rejected vote.
-    ///
-    /// A rejection means that there is a competing or better candidate, so the wait chosen by
-    /// [`Node::on_own_vote_durable`] may be wasted, and the disk may have recovered
-    /// by now. Each such loss widens the random range by a factor of 16, until it exceeds the write
-    /// latency. The best candidate chooses from the first half of that range, because its rivals wait for it.
-    fn on_first_vote_rejection(&mut self) {
-        let options = &self.options;
-        let normal_ns = stretch(options.election_max_ns, options.priority);
-        if self.election.at <= self.now.plus(normal_ns) {
-            return;
-        }
-
-        self.election.slow_losses =
-            self.election.slow_losses.saturating_add(1).min(SLOW_LOSSES_MAX);
-        let factor = BACKOFF_FACTOR.saturating_pow(self.election.slow_losses.into());
-        let factor = if self.retries_first() { factor / 2 } else { factor };
-        let max_ns = options.election_max_ns.saturating_mul(factor);
-        let timeout_ns = self.election.jitter.between(options.election_min_ns, max_ns);
-        let at = self.now.plus(stretch(timeout_ns, options.priority));
-        self.election.at = self.election.at.min(at);
     }
 
     /// Shortens an extended election timer when a candidate with an outdated log requests a vote or
@@ -204,24 +137,16 @@ impl Node {
     /// The extension came from this node's own candidacy in an earlier term and no longer serves a
     /// purpose. The new timer leaves just enough time for the other candidate's election.
     pub(crate) fn shorten_election_backoff(&mut self) {
-        let max_ns = self.options.election_max_ns.saturating_mul(OTHERS_FIRST_TIMEOUTS);
-        let at = self.now.plus(stretch(max_ns, self.options.priority));
         let idle =
             self.role() == Role::Follower && self.hard.vote.is_none() && self.leader.is_none();
-        let extended = self.election.at;
-        if !idle || self.election.waited || extended <= at {
-            return;
+        if idle {
+            self.election.shorten_backoff(self.now, self.election_range(), &self.options);
         }
-
-        self.restart_election_timer();
-        self.election.at = at.plus(self.election.at.since(self.now));
-        // Repeated requests could otherwise postpone the election forever.
-        self.election.at = self.election.at.min(extended);
     }
 
     /// Starts a regular election, with Pre-Vote if enabled, for a term of at least `min_term`.
     pub(crate) fn begin_election(&mut self, min_term: Term) {
-        self.election.waited = false;
+        self.election.on_campaign();
         if self.options.pre_vote {
             self.become_pre_candidate(min_term);
         } else {
@@ -243,7 +168,7 @@ impl Node {
             peer.request_due |=
                 peer.granted.is_none() && (peer.seat.is_voter() || include_learners);
         }
-        self.election.retry_at = self.now.plus(self.options.heartbeat_ns);
+        self.election.on_requests_scheduled(self.now, &self.options);
     }
 
     /// Sends the scheduled vote or pre-vote requests. Vote requests wait until the node's own vote
@@ -261,13 +186,15 @@ impl Node {
                 if !is_durable {
                     return;
                 }
-                Message::RequestVote(RequestVote { last, authorised_by: self.handover.authorised })
+                Message::RequestVote(RequestVote {
+                    last,
+                    authorised_by: self.handover.authorised_by(),
+                })
             }
             RoleState::Follower => {
                 // A follower sends a pre-vote only to check its membership, and starts no election.
                 let Some(campaign_term) = self.campaign_term() else { return };
-                let round =
-                    RoundId { boot: self.boot_id, number: self.election.pre_vote_rounds.into() };
+                let round = RoundId { boot: self.boot_id, number: self.election.pre_vote_round() };
                 Message::PreVote(PreVote { round, campaign_term, last })
             }
             RoleState::Leader(_) => return,
@@ -303,13 +230,11 @@ impl Node {
 
     /// Handles a vote reply for the current term.
     pub(crate) fn on_vote_reply(&mut self, from: NodeId, reply: VoteReply) -> Result<(), Rejected> {
-        if self.role() != Role::Candidate {
-            return Err(Rejected::Stale);
-        }
+        let RoleState::Candidate(rivalry) = &mut self.role else { return Err(Rejected::Stale) };
 
         if !reply.granted && self.peers.iter().all(|peer| peer.granted != Some(false)) {
-            self.note_split_window();
-            self.on_first_vote_rejection();
+            rivalry.on_first_rejection(self.now.since(self.role_since));
+            self.election.on_first_rejection(self.now, rivalry, &self.options);
         }
         if let Some(peer) = self.peer_mut(from) {
             // A granted vote is final, so a rejection that arrives after it must be an older reply.
@@ -328,7 +253,7 @@ impl Node {
         let round = match self.role {
             RoleState::PreCandidate { round, .. } => round,
             // The follower was only checking its membership, and the reply confirms it.
-            RoleState::Follower => self.election.pre_vote_rounds.into(),
+            RoleState::Follower => self.election.pre_vote_round(),
             RoleState::Candidate(_) | RoleState::Leader(_) => return Err(Rejected::Stale),
         };
         if reply.round != (RoundId { boot: self.boot_id, number: round }) {

@@ -6,5 +6,5 @@
 
 pub(crate) mod campaign;
 pub(crate) mod request;
-mod rivalry;
+
 pub(crate) mod vote;

@@ -18,10 +18,6 @@ use crate::{
     types::{Instant, Lifecycle, NUMBER_MAX, Role, Term},
 };
 
-/// The number of election timeouts for which a node with priority 0 defers to others. This equals
-/// the wait of a node with priority 1.
-const UNOPPOSED_TIMEOUTS: u8 = 10;
-
 impl Node {
     /// Starts an election immediately, for a term of at least `min_term`. Pass 0 for the next term.
     /// This is a regular election, which the node may lose.
@@ -64,7 +60,7 @@ impl Node {
 
         // Leases are off now, but may be re-enabled while a leader still holds this node's earlier
         // promise not to vote.
-        (self.now < self.promise.stated_until).then_some(self.promise.stated_until)
+        self.promise.stated_beyond(self.now)
     }
 
     fn check_campaign(&self, min_term: Term) -> Result<(), CampaignError> {
@@ -125,9 +121,8 @@ impl Node {
         }
 
         self.contact = None;
-        self.promise.until = Instant(0);
-        self.promise.stated_until = Instant(0);
-        self.fail_forwarded_reads();
+        self.promise.revoke();
+        self.requests.fail_forwarded_reads();
         self.set_leader(None);
         self.answer.reset();
         self.changed(Changed::ROLE);
@@ -157,7 +152,7 @@ impl Node {
 
     /// Returns whether this node may be the only one that can win an election, as far as it knows.
     pub(crate) fn may_be_only_winner(&self) -> bool {
-        self.election.needed || !self.peers.iter().any(|peer| peer.seat.may_lead())
+        self.election.is_needed() || !self.peers.iter().any(|peer| peer.seat.may_lead())
     }
 
     /// Evaluates, at an election timeout of a node with priority 0, the pre-votes that it requested
@@ -166,22 +161,17 @@ impl Node {
     pub(crate) fn count_unopposed_timeouts(&mut self) {
         let recent_ns = self.options.election_max_ns.saturating_mul(2);
         let had_leader = self.contact.is_some_and(|(_, at)| self.now.since(at) <= recent_ns);
-        let count = self.election.unopposed;
-        self.election.unopposed = if had_leader || self.election.needed {
-            0
-        } else if self.is_quorum(true, |peer| peer.granted == Some(true)) {
-            count.saturating_add(1).min(UNOPPOSED_TIMEOUTS)
-        } else {
-            // Decrement instead of resetting, because replies may have been lost.
-            count.saturating_sub(1)
-        };
+        let has_quorum = self.is_quorum(true, |peer| peer.granted == Some(true));
+        self.election.count_unopposed(had_leader, has_quorum);
         for peer in &mut self.peers {
             peer.granted = None;
         }
 
-        let required = if self.is_fallback_successor() { 1 } else { UNOPPOSED_TIMEOUTS };
-        let has_waited = self.election.unopposed >= required;
-        self.election.needed |= has_waited && !self.waits_for_own_work();
+        if self.election.was_unopposed_long_enough(self.is_fallback_successor())
+            && !self.waits_for_own_work()
+        {
+            self.election.mark_needed();
+        }
     }
 
     /// Returns whether this node can serve requests, but has declined a transfer in this term.
@@ -203,7 +193,7 @@ impl Node {
         if priority > PRIORITY_MAX {
             return Err(Rejected::Malformed);
         }
-        self.adapt_election_timer(priority);
+        self.election.adapt(self.now, self.election_range(), self.options.priority, priority);
 
         let options = alloc::sync::Arc::make_mut(&mut self.options);
         options.priority = priority;

@@ -45,9 +45,9 @@ impl Node {
     pub(crate) fn leader_alive(&self, candidate: NodeId) -> bool {
         let timeout_ns = self.options.election_min_ns;
         let in_contact = match &self.role {
-            RoleState::Leader(leader) => self.now.since(leader.contact) < timeout_ns,
+            RoleState::Leader(leader) => self.now.since(leader.rounds.contact()) < timeout_ns,
             _ => self.contact.is_some_and(|(leader, at)| {
-                let is_recent = self.now.since(at) < timeout_ns || self.now < self.promise.until;
+                let is_recent = self.now.since(at) < timeout_ns || self.promise.outlasts(self.now);
                 leader != candidate && is_recent
             }),
         };
@@ -57,7 +57,7 @@ impl Node {
     /// Returns whether a promise not to elect another leader, made before the restart, may still be
     /// running. Such a promise cannot be shortened.
     pub(crate) fn boot_promise_holds(&self) -> bool {
-        self.now.since(self.booted_at) < self.promise.boot_ns
+        self.promise.holds_from_boot(self.now.since(self.booted_at))
     }
 
     /// Returns whether this node must not vote for `candidate` now, because of recent contact with
@@ -72,8 +72,7 @@ impl Node {
     /// configuration. The configuration must be committed because, until then, a leader that is
     /// being removed may still lead and hold a lease based on this node's promise alone.
     pub(crate) fn bound_until(&self) -> Option<Instant> {
-        let boot = self.booted_at.plus(self.promise.boot_ns);
-        let until = boot.max(self.promise.until);
+        let until = self.promise.expiry(self.booted_at);
         let is_committed = self.markers.history.newest().index <= self.commit;
         let is_sole_voter = is_committed && !self.has_other_voters();
         (self.now < until && !is_sole_voter).then_some(until)
@@ -108,11 +107,17 @@ impl Node {
                 self.note(Note::VoteGranted { candidate: from });
             }
             Verdict::AlreadyVoted { holder } => {
-                self.note_rival(from, request.last);
+                if let RoleState::Candidate(rivalry) = &mut self.role
+                    && self.configuration.seat(from).may_lead()
+                {
+                    rivalry.rank((self.hard.node, self.log.last()), (from, request.last));
+                }
                 self.note(Note::AlreadyVoted { candidate: from, holder });
             }
             Verdict::LogBehind { ours } => {
-                self.election.needed |= !self.leader_alive(from);
+                if !self.leader_alive(from) {
+                    self.election.mark_needed();
+                }
                 self.shorten_election_backoff();
                 self.note(Note::LogBehind { candidate: from, ours });
             }
@@ -128,7 +133,7 @@ impl Node {
     /// Records this term's vote for `candidate` in the hard state.
     fn cast_vote(&mut self, candidate: NodeId) {
         self.hard.change(&mut self.writes).vote = Some(candidate);
-        self.election.retry_at = self.now;
+        self.election.on_vote_cast(self.now);
         self.changed(Changed::VOTE);
 
         if self.options.check_quorum {
@@ -175,7 +180,8 @@ impl Node {
 
         if sent_grant && self.role() == Role::Follower {
             self.restart_election_timer();
-            self.on_vote_sent();
+            self.election.on_vote_sent(self.now, &self.options);
+            self.defer_to_successor();
         }
     }
 
@@ -198,7 +204,7 @@ impl Node {
         if alive {
             self.note(Note::LeaderAlive { candidate: from });
         } else if request.last < self.log.last() {
-            self.election.needed = true;
+            self.election.mark_needed();
             self.shorten_election_backoff();
         }
 

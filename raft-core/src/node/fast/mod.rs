@@ -72,13 +72,11 @@ impl Node {
         self.is_role_settled()
             && self.is_membership_settled()
             && self.is_disk_settled()
-            && self.notes.is_empty()
+            && !self.diagnostics.has_notes()
             && self.can_serve()
-            && self.watchdog.writes_upto.is_none()
+            && !self.watchdog.has_throttle()
             && self.skips.are_passed()
-            && self.requests.reads.is_idle()
-            && self.requests.operations.is_idle()
-            && self.requests.deferred.is_idle()
+            && self.requests.are_only_proposals()
             && self.handover.is_idle()
     }
 
@@ -87,7 +85,7 @@ impl Node {
     fn is_role_settled(&self) -> bool {
         let is_steady = match &self.role {
             RoleState::Leader(leader) => {
-                leader.transfer.is_none()
+                !leader.transfers.is_active()
                     && self.learner_limit().is_none()
                     && !self.must_leave()
                     && !self.leads_as_witness()
@@ -109,6 +107,8 @@ impl Node {
             && !self.configuration.is_joint()
             && !self.configuration.is_blank()
             && self.changes.is_idle()
+            && self.own_membership.is_ordinary()
+            && self.gaps.is_idle()
             && self.peers.iter().all(idle)
     }
 

@@ -36,10 +36,12 @@ impl Node {
             self.reply_fast();
         }
 
-        let emitted_before = self.machine.emitted;
+        let emitted_before = self.machine.emitted();
         self.apply_fast();
         // On the fast path, only emitting entries to apply can make a snapshot due.
-        if self.machine.emitted != emitted_before && self.snapshot_may_be_due() {
+        if self.machine.emitted() != emitted_before
+            && self.snapshots.may_be_due(self.machine.emitted())
+        {
             self.due = Cached::default();
             self.take_if_due();
         }
@@ -51,7 +53,7 @@ impl Node {
     #[inline(always)]
     fn do_housekeeping(&mut self) {
         self.compact_if_due();
-        self.count_backlog();
+        self.machine.count_backlog(self.commit, &self.log);
         if !self.requests.ended.is_empty() {
             self.report_ended();
         }
@@ -88,10 +90,10 @@ impl Node {
         let options = &*self.options;
         let hard = &self.hard;
         let commit = self.commit;
-        let round = leader.round;
-        let void_transfer = leader.transfers;
+        let round = leader.rounds.latest();
+        let void_transfer = leader.transfers.started();
 
-        let mut stays_fast = !leader.notice_due && options.commit_notice_ns > 0;
+        let mut stays_fast = !leader.notice.is_due() && options.commit_notice_ns > 0;
         let mut commit_unsent = false;
         let base = self.log.base().index;
         let newest = self.log.tail().newest().filter(|_| has_new_entries).and_then(|run| {
@@ -156,12 +158,10 @@ impl Node {
                 self.send_snapshots();
             }
         } else if !commit_unsent {
-            if leader.notice_at.take().is_some() {
+            if leader.notice.cancel() {
                 self.due.on_notice_cancelled();
             }
-        } else if leader.notice_at.is_none() {
-            let at = self.now.plus(options.commit_notice_ns);
-            leader.notice_at = Some(at);
+        } else if let Some(at) = leader.notice.schedule(self.now, options.commit_notice_ns) {
             self.due.on_notice(at);
         }
     }
@@ -183,8 +183,8 @@ impl Node {
         let address = (peer.id, peer.incarnation);
         let round = self.answer.report_match(matched);
         let result = AppendResult::Matched { matched };
-        let promise_ns = self.promise.ns;
-        let applied = self.machine.applied;
+        let promise_ns = self.promise.stated_ns();
+        let applied = self.machine.applied();
         let reply = AppendReply { round, result, promise_ns, applied };
 
         self.counters.sent(Message::APPEND_REPLY);
@@ -198,18 +198,15 @@ impl Node {
     #[inline(always)]
     fn apply_fast(&mut self) {
         let ready = self.applicable();
-        if self.machine.emitted >= ready {
+        if self.machine.emitted() >= ready {
             return;
         }
 
-        let first = self.machine.emitted.next();
-        let in_flight = self.machine.emitted.since(self.machine.applied);
-        let room = self.options.apply_inflight_entries_max.saturating_sub(in_flight);
-        let bytes_max =
-            self.options.apply_inflight_bytes_max.saturating_sub(self.machine.applying_bytes);
+        let first = self.machine.emitted().next();
+        let (room, bytes_max) = self.machine.room(&self.options);
 
-        if self.machine.fetched.is_none()
-            && self.changes.stubs == LogIndex::ZERO
+        if !self.machine.has_fetched()
+            && self.gaps.last_stub() == LogIndex::ZERO
             && let Some(run) = self.log.tail().exactly(first, ready)
             && let Extent { last, bytes, .. } = run.extent()
             && run.len() <= room
@@ -219,10 +216,8 @@ impl Node {
             let first_ticket =
                 self.requests.tickets.end_applied_in_only_term(run.term(), first, last);
             if first_ticket.is_some() || self.requests.tickets.is_empty() {
-                self.machine.emitted = last;
                 self.snapshots.handed_out.add(run);
-                self.machine.applying.push((last, bytes));
-                self.machine.applying_bytes = self.machine.applying_bytes.saturating_add(bytes);
+                self.machine.on_emitted(last, bytes);
                 self.outbox.emit(|| {
                     let entries = Entries::from(run.clone());
                     Output::Apply(Apply { entries, first_ticket, skipped: false })

@@ -142,12 +142,13 @@ impl Node {
     /// Handles [`Input::Applied`]. Returns `None` if the slow path is needed.
     #[inline(always)]
     fn applied_fast(&mut self, now: Instant, upto: LogIndex) -> Option<Accepted> {
-        if !self.is_fast_at(now) || upto <= self.machine.applied || upto > self.machine.emitted {
+        if !self.is_fast_at(now) || upto <= self.machine.applied() || upto > self.machine.emitted()
+        {
             return None;
         }
 
         self.set_time(now);
-        self.advance_applied(upto);
+        self.machine.on_applied(upto);
         if !self.needs_no_settle_after_apply() {
             self.unsettled = true;
         }
@@ -223,7 +224,7 @@ impl Node {
         let last = self.log.last();
         let is_simple = self.leader == Some(from)
             && append.previous == last
-            && append.void_transfer <= self.handover.void
+            && self.handover.is_void(append.void_transfer)
             && self.answer.is_plain()
             && self.has_promised();
         if !is_simple {
@@ -254,7 +255,7 @@ impl Node {
         self.set_time(now);
         self.on_leader_contact(from, round, commit);
         self.unsettled = true;
-        self.due = Cached::at(self.is_only_timer().then_some(self.election.at));
+        self.due = Cached::at(self.is_only_timer().then_some(self.election.deadline()));
         self.counters.received(Message::APPEND_ENTRIES);
 
         let mut accepted = accepted(Changed::NOTHING);
@@ -290,7 +291,8 @@ impl Node {
         let peer = self.peers.get_mut(peer_index)?;
         let new_round = reply.round != peer.progress.acked_round;
         let is_simple = matched <= self.log.last_index()
-            && (!new_round || (peer.progress.acked_round..=leader.round).contains(&reply.round))
+            && (!new_round
+                || (peer.progress.acked_round..=leader.rounds.latest()).contains(&reply.round))
             && peer.progress.state == ProgressState::Replicate
             && !peer.silence.is_silent();
         if !is_simple {
@@ -328,7 +330,7 @@ impl Node {
     #[inline(never)]
     fn new_round_fast(&mut self, from: NodeId, round: u64) {
         let RoleState::Leader(leader) = &self.role else { return };
-        let contact_until = leader.quorum_deadline(self.options.quorum_period());
+        let contact_until = leader.rounds.quorum_deadline(self.options.quorum_period());
 
         self.on_round_ack(from, round);
         self.due.on_postponed(contact_until);
@@ -341,7 +343,7 @@ impl Node {
         self.fast
             && self.role() == Role::Leader
             && self.writes.emitted() == self.log.last_index()
-            && self.machine.emitted >= self.applicable()
+            && self.machine.emitted() >= self.applicable()
             && tail.is_within(self.options.tail_entries_max, self.options.tail_bytes_max)
             && self.configuration.parts().witnesses.is_empty()
     }
@@ -349,6 +351,8 @@ impl Node {
     /// Returns whether an applied index creates no work: there is nothing more to apply, and no
     /// snapshot that could allow compaction.
     fn needs_no_settle_after_apply(&self) -> bool {
-        self.fast && self.machine.emitted >= self.applicable() && self.snapshots.newest.is_none()
+        self.fast
+            && self.machine.emitted() >= self.applicable()
+            && self.snapshots.newest().is_none()
     }
 }

@@ -297,7 +297,7 @@ fn both_paths_record_the_growth_of_the_log_while_a_snapshot_is_being_taken() {
 
     group.write_for(1_000_000_000);
     let leader = &group.servers[0].node;
-    assert!(leader.snapshots.taking.is_some());
+    assert!(leader.snapshots.taking().is_some());
     assert!(leader.hard.grown_bytes > 150, "{} bytes", leader.hard.grown_bytes);
 }
 

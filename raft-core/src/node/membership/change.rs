@@ -126,8 +126,8 @@ impl Node {
         if index > self.commit || (current.is_joint() && !leaves_joint) {
             return Err(ChangeError::ChangeInProgress { index });
         }
-        if let Some((index, _)) = self.markers.settings.first() {
-            return Err(ChangeError::ChangeInProgress { index: *index });
+        if let Some(index) = self.markers.first_pending_settings() {
+            return Err(ChangeError::ChangeInProgress { index });
         }
 
         let next = self.plan_action(current, &change.action);
@@ -202,8 +202,8 @@ impl Node {
             });
         };
 
-        if let Some(transfer) = &leader.transfer {
-            return Err(ChangeError::Transferring { to: transfer.to });
+        if let Some(to) = leader.transfers.target() {
+            return Err(ChangeError::Transferring { to });
         }
         if self.commit < leader.opening {
             return Err(ChangeError::NoQuorumInTerm);

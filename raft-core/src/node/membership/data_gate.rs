@@ -11,10 +11,7 @@
 //! without that copy. It does not wait for a voter whose snapshot needs that very commit.
 
 use crate::{
-    membership::{
-        configuration::Configuration,
-        guard::{drops_data, reverts_to_witness},
-    },
+    membership::{configuration::Configuration, guard::reverts_to_witness},
     node::Node,
     peer::{
         Peer,
@@ -38,24 +35,6 @@ fn should_advance(progress: &Progress) -> bool {
 }
 
 impl Node {
-    /// Returns the index of the uncommitted configuration that removes a copy of the data, if there
-    /// is one. This includes a change that has been reverted by an entry that is also uncommitted.
-    pub(crate) fn data_gate(&self) -> Option<LogIndex> {
-        let newest = self.markers.history.newest();
-        if newest.index <= self.commit {
-            return None;
-        }
-
-        let before = self.markers.history.at(newest.index.prev());
-        if drops_data(&before.configuration, &newest.configuration) {
-            return Some(newest.index);
-        }
-
-        let is_uncommitted_revert = before.index > self.commit
-            && reverts_to_witness(&before.configuration, &newest.configuration);
-        is_uncommitted_revert.then_some(before.index)
-    }
-
     /// Returns whether the leader may commit up to `reached`, which a quorum has stored, although
     /// that commits the configuration at `gate`, which removes a copy of the data.
     pub(crate) fn is_gate_open(&self, gate: LogIndex, reached: LogIndex) -> bool {
@@ -81,8 +60,8 @@ impl Node {
     /// The missing entries may revert the change. Until they arrive, neither the node that is to
     /// drop its data nor the node that requested the change may treat it as committed.
     pub(crate) fn commit_before_data_gate(&self, commit: LogIndex) -> LogIndex {
-        let is_affected = self.own_seat.is_witness() || !self.changes.open.is_empty();
-        match self.changes.data_gate {
+        let is_affected = self.own_seat.is_witness() || self.changes.has_open();
+        match self.changes.data_gate() {
             // If the limit on uncommitted configuration and settings entries is reached, holding
             // the commit index back would block all further appends.
             Some(gate) if is_affected && commit > self.verified && self.markers.room() > 0 => {
@@ -95,12 +74,12 @@ impl Node {
     /// Re-evaluates the data gate at a leader. If it has blocked commits for too long, the leader
     /// either commits without the missing copy or reverts the change.
     pub(crate) fn settle_data_gate(&mut self) {
-        let Some(gate) = self.changes.data_gate else { return };
+        let Some(gate) = self.changes.data_gate() else { return };
         self.watch_copies(gate);
         self.advance_commit();
 
         let RoleState::Leader(leader) = &self.role else { return };
-        let is_blocked = self.changes.data_gate.is_some() && leader.transfer.is_none();
+        let is_blocked = self.changes.data_gate().is_some() && !leader.transfers.is_active();
         if !is_blocked || self.now.since(leader.configuration_since) < self.gate_timeout() {
             return;
         }

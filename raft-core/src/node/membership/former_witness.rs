@@ -14,17 +14,14 @@ use crate::{
     input::Changed,
     message::{AppendReply, AppendResult, Message},
     node::Node,
-    peer::{
-        Peer,
-        supply::{Standstill, StoredLog},
-    },
+    peer::{Peer, supply::StoredLog},
     types::{LogIndex, NodeId},
 };
 
 impl Node {
     /// Tells the `leader` how much of its log this former witness has stored.
     pub(crate) fn report_stored_log(&mut self, leader: NodeId) {
-        let round = self.answer.round;
+        let round = self.answer.round();
         // Committed entries match every leader's log.
         let stored = self.acknowledged().max(self.applicable());
         let result = AppendResult::StaleTerm;
@@ -43,18 +40,17 @@ impl Node {
 
     /// Handles the report that the former witness `from` has stored the log up to `index`.
     pub(crate) fn on_stored_log(&mut self, from: NodeId, index: LogIndex) {
-        let fresh = Standstill { commit: self.commit, since: self.now };
+        let commit = self.commit;
+        let now = self.now;
         let is_commit_awaited = self.log.last_index() > self.commit;
         let Some(peer) = self.peer_mut(from) else { return };
 
         let log = peer.progress.supply.stored_log.get_or_insert_default();
-        let ongoing = log.standstill.filter(|earlier| earlier.commit == fresh.commit);
-        log.standstill = is_commit_awaited.then_some(ongoing.unwrap_or(fresh));
-        log.index = log.index.max(index);
+        log.on_report(index, commit, is_commit_awaited, now);
 
         if self.peer(from).is_some_and(|peer| self.needed_log(peer).is_some()) {
             self.leave_fast_path();
-            self.snapshots.supply_due = true;
+            self.snapshots.recheck_peers();
             self.changed(Changed::PROGRESS);
             self.commit_with_former_witnesses();
         }
@@ -69,11 +65,9 @@ impl Node {
             return false;
         }
 
-        let has_snapshot =
-            self.snapshots.newest.as_ref().is_some_and(|meta| self.suits(peer, meta));
-        let awaits_skip = self.skips.known.iter().any(|skip| skip.at > self.commit);
-        !has_snapshot
-            && (self.commit <= supply.above || self.machine.failed.is_some() || awaits_skip)
+        let has_snapshot = self.snapshots.newest().is_some_and(|meta| self.suits(peer, meta));
+        let awaits_skip = self.skips.any_pending(self.commit);
+        !has_snapshot && (self.commit <= supply.above || self.machine.has_failed() || awaits_skip)
     }
 
     /// Returns the log of `peer` if that is a former witness without which no entry can commit, although
@@ -85,10 +79,7 @@ impl Node {
         }
 
         // A voter whose disk hangs still responds, so only time shows that it is of no help.
-        let is_overdue = log.standstill.is_some_and(|standstill| {
-            let has_lasted = self.now.since(standstill.since) >= self.default_stall_timeout();
-            standstill.commit == self.commit && has_lasted
-        });
+        let is_overdue = log.is_overdue(self.commit, self.now, self.default_stall_timeout());
         (self.commit_awaits_snapshot() || is_overdue).then_some(log)
     }
 
@@ -102,7 +93,7 @@ impl Node {
         // The peer may have received later entries before this leader knew that it lacks data.
         let limit = self.former_witness_limit();
         let stored = |peer: &Peer| match self.needed_log(peer) {
-            Some(log) => log.index.min(limit),
+            Some(log) => log.index().min(limit),
             None => peer.counted_match(),
         };
 
@@ -113,7 +104,7 @@ impl Node {
 
     /// Sends the next entries to each former witness that the group needs, one append at a time.
     pub(crate) fn send_log_to_former_witnesses(&mut self, round: u64) {
-        let is_due = |log: &StoredLog| log.index >= log.sent || self.now >= log.resend_at;
+        let is_due = |log: &StoredLog| log.awaits_entries(self.now);
         let awaits_entries = |peer: &&Peer| {
             !peer.silence.is_silent() && self.needed_log(peer).as_ref().is_some_and(is_due)
         };
@@ -131,19 +122,19 @@ impl Node {
     /// Sends the former witness `peer` the entries that follow its stored log, up to index `last`.
     fn send_log_to(&mut self, peer: &mut Peer, last: LogIndex, round: u64) {
         let Some(log) = peer.progress.supply.stored_log else { return };
-        if log.index < self.log_floor() {
+        if log.index() < self.log_floor() {
             // The peer needs the compacted entries first, from a snapshot that does not cover its stubs.
             peer.progress.supply.above = LogIndex::ZERO;
             return;
         }
 
-        peer.progress.next = log.index.max(peer.progress.matched).next();
+        peer.progress.next = log.index().max(peer.progress.matched).next();
         peer.progress.probing = false;
         self.send_append_to(peer, last, round, false);
 
         let has_sent_entries = peer.progress.probing;
         if has_sent_entries && let Some(log) = &mut peer.progress.supply.stored_log {
-            log.resend_at = self.now.plus(self.options.request_timeout());
+            log.expect_report_by(self.now.plus(self.options.request_timeout()));
         }
     }
 }

@@ -105,7 +105,7 @@ impl Node {
         let needs_applied = match self.options.level {
             0 => LogIndex::ZERO,
             _ => minus_allowed_lag(
-                self.reached(self.machine.applied.0, |voter| voter.highest_applied().0),
+                self.reached(self.machine.applied().0, |voter| voter.highest_applied().0),
             ),
         };
 

@@ -20,39 +20,10 @@ impl Node {
         let base = self.configuration.clone();
         self.update_own_membership(&base, None);
         self.settle_settings();
-        self.markers.history.settle_upto(self.machine.applied);
+        self.markers.history.settle_upto(self.machine.applied());
         self.update_contents();
 
-        let index = self.markers.history.newest().index;
-        self.markers.announced = (index, index <= self.commit);
-        let recorded = self.hard.marker;
-        if recorded.index <= self.snapshots.newest_index() {
-            // The snapshot covers the configuration, settings or skip entry that the hard state
-            // names. Keep it as the newest one, so that the hard state need not be rewritten.
-            self.markers.newest = self.markers.newest.max(recorded);
-        }
-        self.markers.decided = self.hard.committed.index;
-    }
-
-    /// Returns how many leading entries of `run` can be appended without exceeding the limit on
-    /// tracked configuration and settings entries.
-    pub(crate) fn markers_fit(&self, run: &Run) -> u64 {
-        let mut room = self.markers.room();
-        if run.len() <= room as u64 {
-            return run.len();
-        }
-
-        let mut fitting = 0_u64;
-        for entry in run.as_slice() {
-            if entry.kind.is_mark() {
-                if room == 0 {
-                    break;
-                }
-                room = room.saturating_sub(1);
-            }
-            fitting = fitting.saturating_add(1);
-        }
-        fitting
+        self.markers.recover(self.commit, &self.hard, self.snapshots.newest_index());
     }
 
     /// Processes the non-command entries of a run that was just appended.
@@ -69,8 +40,7 @@ impl Node {
         self.leave_fast_path();
         let index = position.index;
         if must_be_passed_at_boot(entry) {
-            self.markers.newest = position;
-            self.markers.places.push(index);
+            self.markers.record(position);
         }
 
         match entry.kind {
@@ -83,14 +53,12 @@ impl Node {
             },
             EntryKind::SETTINGS => match Settings::of_entry(&entry.payload) {
                 Some(settings) => {
-                    self.change_pending_settings(|markers| {
-                        markers.settings.push((index, settings))
-                    });
+                    self.change_pending_settings(|markers| markers.push_settings(index, settings));
                 }
                 None => self.halt(HaltReason::UnreadableEntry { index }),
             },
             EntryKind::SKIP => self.skip_appended(index, &entry.payload),
-            stub if stub.is_stub() => self.stub_appended(index),
+            stub if stub.is_stub() => self.gaps.stub_appended(index),
             _ => {}
         }
     }
@@ -105,13 +73,13 @@ impl Node {
         let wants_data = !self.own_seat.is_witness() && !self.lacks_data();
         let mut special = entries.runs().iter().filter(|run| !run.is_plain()).flat_map(Run::iter);
         let covered = self.snapshots.newest_index();
-        let is_known = |index| index <= covered || self.markers.places.allow(index);
+        let is_known = |index| index <= covered || self.markers.allows(index);
 
         let undeclared = special.find_map(|EntryRef { position, entry }| {
             let index = position.index;
             if !is_known(index) && must_be_passed_at_boot(entry) {
                 Some(HaltReason::MarkNotTold { index })
-            } else if entry.kind.is_stub() && wants_data && index > self.changes.stubs {
+            } else if entry.kind.is_stub() && wants_data && index > self.gaps.last_stub() {
                 Some(HaltReason::StubWithoutData { index })
             } else {
                 None
@@ -125,43 +93,18 @@ impl Node {
     /// Forgets the configuration, settings and skip entries at or above `from` after a log
     /// truncation, and reverts the configuration if necessary.
     pub(crate) fn markers_truncated(&mut self, from: LogIndex) {
-        self.change_pending_settings(|markers| {
-            if let Some(settings) = markers.settings.allocated() {
-                settings.retain(|(index, _)| *index < from);
-            }
-        });
-        if let Some(places) = self.markers.places.allocated() {
-            places.truncate_from(from);
+        self.change_pending_settings(|markers| markers.truncate_settings_from(from));
+        self.skips.truncate_from(from);
+        if let Some(gaps) = self.gaps.allocated() {
+            gaps.truncate_from(from);
         }
-        self.skips_truncated(from);
-        self.changes.stubs = self.changes.stubs.min(from.prev());
 
-        let configuration_changed = self.markers.history.truncate_from(from);
-        if self.markers.newest.index >= from {
-            self.markers.newest = self.newest_marker_below(from);
-        }
-        if configuration_changed {
-            self.activate_configuration(None);
-        }
-    }
-
-    /// Returns the position of the newest configuration, settings or skip entry that remains after
-    /// a truncation at `from`, or the zero position if the log has none.
-    fn newest_marker_below(&self, from: LogIndex) -> LogPosition {
         // The entry that the hard state names still exists if it is below the truncation point.
         let recorded = Some(self.hard.marker.index).filter(|index| *index < from);
-        let skip = self.skips.known.last().map(|skip| skip.at);
-        let changed = self.markers.settings.iter().rfind(|(_, settings)| settings.version > 0);
-        let settings = changed.map(|(index, _)| *index);
-        // Committed settings are no longer in the pending list, so also consult the recorded
-        // indexes of configuration, settings and skip entries.
-        let placed = self.markers.places.newest();
-
-        let newest = [recorded, skip, settings, placed].into_iter().flatten().max();
-        let index = self.markers.history.newest().index.max(newest.unwrap_or(LogIndex::ZERO));
-        match self.log.term_at(index) {
-            Some(term) if index > LogIndex::ZERO => LogPosition::new(term, index),
-            _ => LogPosition::ZERO,
+        let known_elsewhere = recorded.max(self.skips.newest_upto(from));
+        let configuration_changed = self.markers.truncate_from(from, known_elsewhere, &self.log);
+        if configuration_changed {
+            self.activate_configuration(None);
         }
     }
 
@@ -172,14 +115,13 @@ impl Node {
 
         let index = self.markers.history.at(self.commit).index;
         if index > before {
-            self.markers.decided = self.markers.decided.max(index);
+            self.markers.on_committed(index);
             self.changed(Changed::CONFIGURATION);
             self.on_configuration_committed(index);
         }
 
-        let skips = self.skips.known.iter().map(|skip| skip.at);
-        if let Some(at) = skips.filter(|at| *at <= self.commit).max() {
-            self.markers.decided = self.markers.decided.max(at);
+        if let Some(at) = self.skips.newest_upto(self.commit) {
+            self.markers.on_committed(at);
         }
 
         self.changes_committed();
@@ -191,20 +133,13 @@ impl Node {
     /// there any more.
     pub(crate) fn markers_applied(&mut self) {
         if self.markers.history.len() > 0 {
-            self.markers.history.settle_upto(self.machine.applied.min(self.commit));
+            self.markers.history.settle_upto(self.machine.applied().min(self.commit));
         }
     }
 
     /// Activates the pending settings entries that are at or below the commit index.
     fn settle_settings(&mut self) {
-        while let Some((index, settings)) = self.markers.settings.first().copied() {
-            if index > self.commit {
-                break;
-            }
-
-            self.markers.settings.remove(0);
-            self.markers.settings.free_if_empty();
-            self.markers.decided = self.markers.decided.max(index);
+        while let Some((index, settings)) = self.markers.take_committed_settings(self.commit) {
             let before = core::mem::replace(&mut self.settings, settings);
             if before == settings {
                 // The settings are unchanged, as when a new leader appends them again.
@@ -212,8 +147,8 @@ impl Node {
             }
 
             Options::adopt_shared(&mut self.options, &settings);
-            if index > self.machine.emitted {
-                self.snapshots.settings_committed(before, index, settings);
+            if index > self.machine.emitted() {
+                self.snapshots.handed_out.settings_committed(before, index, settings);
             }
             if let RoleState::Leader(leader) = &mut self.role {
                 // Followers may now use shorter election timeouts, so bring the next heartbeat
@@ -221,7 +156,7 @@ impl Node {
                 leader.heartbeat_at = leader.heartbeat_at.min(self.now.plus(settings.heartbeat_ns));
                 // Restart the check-quorum period, because earlier responses followed the old
                 // heartbeat interval.
-                leader.quorum_period_from = self.now;
+                leader.rounds.restart_quorum_period(self.now);
             }
             self.retime_election();
         }

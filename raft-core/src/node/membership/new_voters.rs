@@ -89,9 +89,9 @@ impl Node {
         let asks_for_unapplied = |peer: &Peer| {
             let above = peer.progress.supply.above;
             let asks = peer.seat.is_member() && peer.needs_snapshot();
-            asks && above > LogIndex::ZERO && above >= self.machine.applied
+            asks && above > LogIndex::ZERO && above >= self.machine.applied()
         };
-        self.machine.failed.is_some() || self.peer(node).is_some_and(asks_for_unapplied)
+        self.machine.has_failed() || self.peer(node).is_some_and(asks_for_unapplied)
     }
 
     /// Checks that `node` needs no snapshot, because it is a member that has acknowledged the newest

@@ -11,7 +11,6 @@ use crate::{
     membership::seat::Seat,
     message::{AppendReply, AppendResult},
     node::Node,
-    output::{ConfigChanged, Output},
     peer::{Peer, progress::Progress, silence::Silence},
     role::state::RoleState,
     types::{Incarnation, LogIndex, NodeId, Role},
@@ -147,7 +146,7 @@ impl Node {
     /// lead.
     fn last_ended_round(&self) -> Option<u64> {
         let RoleState::Leader(leader) = &self.role else { return None };
-        Some(leader.round.saturating_sub(1))
+        Some(leader.rounds.latest().saturating_sub(1))
     }
 
     /// Returns the incarnation that the configuration records for a peer, or with which the peer has
@@ -207,21 +206,5 @@ impl Node {
         self.evict_non_member(NON_MEMBERS_MAX.saturating_sub(1));
         let at = self.peers.partition_point(|other| other.id < from);
         self.peers.insert(at, Peer::new(from, Seat::default()));
-    }
-
-    /// Emits `ConfigChanged` if the active configuration, or whether it is committed, has changed
-    /// since the last report.
-    pub(crate) fn announce_configuration(&mut self) {
-        let newest = self.markers.history.newest();
-        let index = newest.index;
-        let committed = index <= self.commit;
-        if (index, committed) == self.markers.announced {
-            return;
-        }
-
-        let configuration = newest.configuration.clone();
-        let changed = ConfigChanged { configuration, index, committed };
-        self.markers.announced = (index, committed);
-        self.outbox.push_back(Output::ConfigChanged(alloc::boxed::Box::new(changed)));
     }
 }

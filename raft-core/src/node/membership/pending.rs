@@ -5,35 +5,45 @@
 //! a joint configuration is derived from the log, so a new leader continues one that it inherits.
 
 use crate::{
-    error::{HaltReason, OperationFailure, UnknownReason},
+    error::OperationFailure,
+    log::committed::CommittedLog,
     membership::{
         change::{ChangeError, ConfigAction},
         configuration::Configuration,
-        guard::{Readiness, reverts_to_witness},
-        pending::{OpenChange, Stage},
+        guard::Readiness,
         plan::{NextStep, leave, plan},
     },
-    node::Node,
+    node::{Node, settle::unknown_after},
+    requests::operations::OperationResult,
     role::state::RoleState,
-    types::{Instant, LogIndex, Role, earliest},
+    types::{Instant, LogIndex, NodeId, Role, earliest},
 };
+
+/// The next step of a change that waits for the promotion of a learner.
+enum Promotion {
+    /// This configuration promotes the learner.
+    Possible(Configuration),
+    Later,
+    Ended(OperationResult),
+}
 
 impl Node {
     /// Performs the next step of any membership change: leaving a joint configuration, or promoting
     /// a learner that has caught up.
     pub(crate) fn settle_changes(&mut self) {
         self.settle_data_gate();
-        if self.changes.open.is_empty() && !self.configuration.is_joint() {
+        if !self.changes.has_open() && !self.configuration.is_joint() {
             return;
         }
 
         let RoleState::Leader(leader) = &self.role else { return };
         // Append nothing during a leadership transfer, because the target needs the log to stay
         // unchanged.
-        if leader.transfer.is_some() || self.commit < leader.opening || self.leads_as_witness() {
+        if leader.transfers.is_active() || self.commit < leader.opening || self.leads_as_witness() {
             return;
         }
-        if self.markers.history.newest().index > self.commit || !self.markers.settings.is_empty() {
+        if self.markers.history.newest().index > self.commit || self.markers.has_pending_settings()
+        {
             return;
         }
 
@@ -66,154 +76,72 @@ impl Node {
     /// promoted, because its configuration must be committed before the next change (Redpanda
     /// #17675).
     fn promote_ready(&mut self) {
-        let mut at = 0_usize;
-        while let Some(change) = self.changes.open.get(at) {
-            let Stage::Learner(node, _) = change.stage else {
-                at = at.saturating_add(1);
-                continue;
-            };
-
-            let action = ConfigAction::Promote { node, if_ready: true };
-            let incarnation_of = |node| self.known_incarnation(node);
-            let after = match plan(&self.configuration, &action, self.hard.node, &incarnation_of) {
-                Ok(NextStep::Once(after)) => after,
-                // Another change has already promoted this node.
-                Ok(_) => {
-                    self.end_change(at, Ok(self.markers.history.newest().index));
-                    continue;
-                }
-                // The learner has not responded yet, so its incarnation is unknown.
-                Err(ChangeError::LifeUnknown(_)) => {
-                    at = at.saturating_add(1);
-                    continue;
-                }
-                Err(_) => {
-                    self.end_change(at, Err(OperationFailure::Overruled));
+        for (ticket, node) in self.changes.promotions() {
+            let after = match self.plan_promotion(node) {
+                Promotion::Possible(after) => after,
+                Promotion::Later => continue,
+                Promotion::Ended(result) => {
+                    self.changes.remove(ticket);
+                    self.requests.operations.end(ticket, result);
                     continue;
                 }
             };
-
-            if self.peer(node).is_some_and(|peer| self.readiness(peer) == Readiness::Emptied) {
-                self.end_change(at, Err(OperationFailure::Emptied));
-                continue;
-            }
 
             let ready =
                 self.peer(node).is_some_and(|peer| self.readiness(peer) == Readiness::Ready)
                     && self.check_quorum_after(&self.configuration, &after).is_ok();
             if ready && let Ok(position) = self.append_configuration(&after) {
-                if let Some(change) = self.changes.open.get_mut(at) {
-                    change.stage = Stage::Last(position);
-                }
+                self.changes.on_promoted(ticket, position);
                 return;
             }
             if !ready && self.peer(node).is_some_and(|peer| self.needs_an_entry(peer)) {
                 self.append_noop();
                 return;
             }
-            at = at.saturating_add(1);
         }
+    }
+
+    /// Decides whether the learner `node` can still be promoted, however far it has caught up.
+    fn plan_promotion(&self, node: NodeId) -> Promotion {
+        let action = ConfigAction::Promote { node, if_ready: true };
+        let incarnation_of = |node| self.known_incarnation(node);
+        let after = match plan(&self.configuration, &action, self.hard.node, &incarnation_of) {
+            Ok(NextStep::Once(after)) => after,
+            // Another change has already promoted this node.
+            Ok(_) => return Promotion::Ended(Ok(self.markers.history.newest().index)),
+            // The learner has not responded yet, so its incarnation is unknown.
+            Err(ChangeError::LifeUnknown(_)) => return Promotion::Later,
+            Err(_) => return Promotion::Ended(Err(OperationFailure::Overruled)),
+        };
+
+        if self.peer(node).is_some_and(|peer| self.readiness(peer) == Readiness::Emptied) {
+            return Promotion::Ended(Err(OperationFailure::Emptied));
+        }
+        Promotion::Possible(after)
     }
 
     /// Ends the pending changes whose outcome the new commit index decides.
     pub(crate) fn changes_committed(&mut self) {
-        let mut at = 0_usize;
-        while let Some(change) = self.changes.open.get(at) {
-            match self.change_outcome(change) {
-                Some(result) => self.end_change(at, result),
-                None => at = at.saturating_add(1),
-            }
-        }
-    }
-
-    /// Returns the result of `change`, or `None` if the committed log does not decide it yet.
-    fn change_outcome(&self, change: &OpenChange) -> Option<Result<LogIndex, OperationFailure>> {
-        let entry = change.stage.entry();
-        if entry.index > self.commit {
-            return self.is_superseded(entry).then_some(Err(OperationFailure::Superseded));
-        }
-
-        match self.log.term_at(entry.index) {
-            Some(term) if term == entry.term => {}
-            Some(_) => return Some(Err(OperationFailure::Superseded)),
-            // The entry was compacted while this node has led without interruption, so it must
-            // have been this node's entry.
-            None if change.expires.is_none() => {}
-            // A snapshot replaced the entry, so the node cannot tell which entry was committed.
-            None => return Some(Err(OperationFailure::Unknown(UnknownReason::LeadershipLost))),
-        }
-
-        match change.stage {
-            Stage::Last(_) if self.was_reverted(entry.index) => {
-                Some(Err(OperationFailure::Overruled))
-            }
-            Stage::Last(_) => Some(Ok(entry.index)),
-            Stage::Joint(_) => {
-                let next = self.markers.history.first_above(entry.index);
-                let index = next.filter(|index| *index <= self.commit)?;
-                let completed = self.joint_change_completed(entry.index, index);
-                Some(if completed { Ok(index) } else { Err(OperationFailure::Overruled) })
-            }
-            Stage::Learner(..) => None,
-        }
-    }
-
-    /// Returns whether the configuration at `next` completed the joint configuration at `joint`, as
-    /// opposed to reverting it.
-    fn joint_change_completed(&self, joint: LogIndex, next: LogIndex) -> bool {
-        let history = &self.markers.history;
-        let entry = history.at(joint);
-        // If the joint configuration has already been dropped from the history, treat it as
-        // completed.
-        entry.index != joint
-            || history.at(next).configuration.voters() == entry.configuration.voters()
-    }
-
-    /// Returns whether the configuration at `index` was reverted by the next one, which is also
-    /// committed.
-    fn was_reverted(&self, index: LogIndex) -> bool {
-        let history = &self.markers.history;
-        let entry = history.at(index);
-        let next = history.first_above(index).filter(|next| *next <= self.commit);
-        let is_revert = |next: LogIndex| {
-            reverts_to_witness(&entry.configuration, &history.at(next).configuration)
-        };
-        entry.index == index && next.is_some_and(is_revert)
+        let Some(changes) = self.changes.allocated() else { return };
+        let log = CommittedLog::new(&self.log, self.commit);
+        self.requests.operations.end_each(changes.take_decided(&log, &self.markers.history));
     }
 
     /// Ends the pending promotions that the accepted `action` contradicts, because the later request
     /// wins. `before` is the configuration that preceded the action.
     pub(crate) fn overrule_promotions(&mut self, before: &Configuration, action: &ConfigAction) {
-        let mut at = 0_usize;
-        while let Some(change) = self.changes.open.get(at) {
-            match change.stage {
-                Stage::Learner(node, _) if action.denies_vote_to(node) => {
-                    self.end_change(at, Err(OperationFailure::Overruled));
-                }
-                // The learner was asked for with data and is now a witness, or the reverse.
-                Stage::Learner(node, _)
-                    if before.is_member(node)
-                        && !before.is_voter(node)
-                        && before.is_witness(node) != self.configuration.is_witness(node) =>
-                {
-                    self.end_change(at, Err(OperationFailure::Overruled));
-                }
-                _ => at = at.saturating_add(1),
-            }
-        }
-    }
-
-    fn end_change(&mut self, at: usize, result: Result<LogIndex, OperationFailure>) {
-        if at < self.changes.open.len() {
-            let change = self.changes.open.remove(at);
-            self.end_operation(change.ticket, result);
-        }
+        let Some(changes) = self.changes.allocated() else { return };
+        self.requests.operations.end_each(changes.take_overruled(
+            action,
+            before,
+            &self.configuration,
+        ));
     }
 
     /// Returns the earliest time at which a change from a lost leadership expires, or at which the
     /// leader stops sending to a removed peer.
     pub(crate) fn change_deadline(&self) -> Option<Instant> {
-        let changes = self.changes.open.iter().filter_map(|change| change.expires).min();
+        let changes = self.changes.deadline();
         if self.role() != Role::Leader {
             return changes;
         }
@@ -224,48 +152,25 @@ impl Node {
     }
 
     pub(crate) fn on_change_tick(&mut self) {
-        let now = self.now;
-        let lost = OperationFailure::Unknown(UnknownReason::LeadershipLost);
-        while let Some(at) =
-            self.changes.open.iter().position(|change| change.expires.is_some_and(|at| now >= at))
-        {
-            self.end_change(at, Err(lost));
+        if let Some(changes) = self.changes.allocated() {
+            self.requests.operations.end_each(changes.take_expired(self.now));
         }
-
         self.expire_departures();
     }
 
-    /// Updates the pending changes when this node loses leadership or halts.
-    ///
-    /// A change whose entry is in the log may still be committed by another leader, so it stays
-    /// pending until then or until a timeout. A pending promotion ends immediately, because no
-    /// other leader knows about it. On a halt, all changes end.
+    /// Updates the pending changes when this node loses leadership or halts. On a halt, all
+    /// changes end.
     pub(crate) fn change_leadership_ends(&mut self) {
         for peer in &mut self.peers {
             peer.end_departure();
         }
 
-        let reason = match *self.halted {
-            Some(HaltReason::Shutdown) => Some(UnknownReason::Shutdown),
-            Some(_) => Some(UnknownReason::Halted),
-            None => None,
+        let Some(changes) = self.changes.allocated() else { return };
+        let ended = match *self.halted {
+            Some(reason) => changes.take_all(unknown_after(reason)),
+            None => changes.lose_leadership(self.now.plus(self.options.pending_after_loss())),
         };
-
-        let expires = self.now.plus(self.options.pending_after_loss());
-        let mut at = 0_usize;
-        while let Some(change) = self.changes.open.get_mut(at) {
-            let reason = match change.stage {
-                Stage::Learner(..) => Some(reason.unwrap_or(UnknownReason::LeadershipLost)),
-                Stage::Last(_) | Stage::Joint(_) => reason,
-            };
-            match reason {
-                Some(reason) => self.end_change(at, Err(OperationFailure::Unknown(reason))),
-                None => {
-                    change.expires = Some(change.expires.unwrap_or(expires));
-                    at = at.saturating_add(1);
-                }
-            }
-        }
+        self.requests.operations.end_each(ended);
     }
 
     /// Re-evaluates this node's membership, the commit index and any election after the active
@@ -303,8 +208,8 @@ impl Node {
 
     /// Handles the commit of the configuration at `index`.
     pub(crate) fn on_configuration_committed(&mut self, index: LogIndex) {
-        if self.changes.data_gate.is_some_and(|gate| gate <= index) {
-            self.changes.data_gate = None;
+        if let Some(changes) = self.changes.allocated() {
+            changes.on_configuration_committed(index);
         }
         self.update_contents();
         let commit = self.commit;
@@ -314,9 +219,11 @@ impl Node {
         let RoleState::Leader(leader) = &mut self.role else { return };
         // A leader that removed itself must send the new commit index before stepping down (CCF
         // #5973, qdrant #10691, openraft #598).
-        leader.notice_due |= must_leave;
+        if must_leave {
+            leader.notice.send_now();
+        }
 
-        let round = leader.round;
+        let round = leader.rounds.latest();
         for peer in &mut self.peers {
             let departure = peer.departure_mut();
             if let Some(departure) = departure.filter(|departure| departure.index <= commit) {

@@ -98,7 +98,7 @@ impl Node {
         if active == Membership::Blank {
             return active;
         }
-        if self.changes.knows_removal {
+        if self.own_membership.knows_removal() {
             return Membership::Removed;
         }
         if active != Membership::Removed {
@@ -108,7 +108,9 @@ impl Node {
         let index = self.markers.history.newest().index;
         match self.markers.history.at(self.commit).configuration.membership(own_id) {
             Membership::Removed
-                if self.was_member && index <= self.commit && !self.hard.newcomer =>
+                if self.own_membership.was_member()
+                    && index <= self.commit
+                    && !self.hard.newcomer =>
             {
                 active
             }
@@ -122,7 +124,7 @@ impl Node {
     /// not been told that it was removed.
     pub(crate) fn belongs_to_group(&self) -> bool {
         let committed = &self.markers.history.at(self.commit).configuration;
-        !self.changes.knows_removal
+        !self.own_membership.knows_removal()
             && (self.own_seat.is_member() || committed.is_member(self.hard.node))
     }
 
@@ -141,7 +143,10 @@ impl Node {
             index > self.commit && before.seat(self.hard.node).may_lead()
         };
 
-        is_data_voter && !self.changes.knows_removal && !self.hard.newcomer && !self.lacks_data()
+        is_data_voter
+            && !self.own_membership.knows_removal()
+            && !self.hard.newcomer
+            && !self.lacks_data()
     }
 
     /// Returns whether this node is a leader that must step down, because it is not a data voter in
@@ -183,28 +188,32 @@ impl Node {
         appended: Option<LogIndex>,
     ) {
         let own_id = self.hard.node;
-        self.was_member |= before.is_member(own_id) || self.own_seat.is_member();
+
         if self.own_seat.is_member() && self.markers.history.newest().index > self.hard.removed {
             self.hard.change(&mut self.writes).removed = LogIndex::ZERO;
         }
-        self.changes.knows_removal = self.hard.removed > LogIndex::ZERO;
+        let is_included = before.is_member(own_id) || self.own_seat.is_member();
+        self.own_membership.on_configuration(is_included, self.hard.removed);
 
         let holds_data = self.own_seat.holds_data();
         // Entries that this node stored without payloads, as a witness, must be replaced now that
         // it has to hold the data.
         let must_replace_stubs = holds_data
             && !before.seat(own_id).holds_data()
-            && appended.is_some_and(|index| self.changes.stubs < index)
+            && appended.is_some_and(|index| self.gaps.last_stub() < index)
             && self.lacks_data();
 
         let old_lifecycle = self.lifecycle();
-        self.changes.other_incarnation = self.hard.is_excluded_by(&self.configuration);
-        self.changes.needs_data = holds_data && (self.changes.needs_data || must_replace_stubs);
+        self.own_membership.check_exclusion(&self.hard, &self.configuration);
+        if let Some(gaps) = self.gaps.allocated() {
+            gaps.on_seat_changed(holds_data, must_replace_stubs);
+        }
         if self.lifecycle() != old_lifecycle {
             self.changed(Changed::LIFECYCLE);
         }
 
-        self.changes.data_gate = self.data_gate();
+        self.gaps.free_if_empty();
+        self.changes.update_data_gate(&self.markers.history, self.commit);
         self.changes.free_if_empty();
     }
 
@@ -212,8 +221,9 @@ impl Node {
     /// no longer show that the node was ever a member.
     pub(crate) fn record_removal(&mut self) {
         let index = self.markers.history.newest().index;
-        let is_removed =
-            self.was_member && !self.own_seat.is_member() && !self.configuration.is_blank();
+        let is_removed = self.own_membership.was_member()
+            && !self.own_seat.is_member()
+            && !self.configuration.is_blank();
         let as_of = removal_index(index);
         if is_removed && !self.hard.newcomer && index <= self.commit && self.hard.removed < as_of {
             self.hard.change(&mut self.writes).removed = as_of;
@@ -223,7 +233,7 @@ impl Node {
     /// Returns whether the active configuration records an explicit incarnation for this node that
     /// differs from its disk's.
     pub(crate) fn config_names_other_incarnation(&self) -> bool {
-        self.changes.other_incarnation
+        self.own_membership.is_excluded()
             && self.configuration.incarnation(self.hard.node) != Incarnation::NONE
     }
 
@@ -243,10 +253,10 @@ impl Node {
             return Err(Rejected::Stale);
         }
 
-        if !self.changes.knows_removal {
+        if self.own_membership.learn_removal() {
             // Persist the removal, so that the node does not act as a member after a restart.
             self.hard.change(&mut self.writes).removed = removal_index(notice.commit);
-            self.changes.knows_removal = true;
+
             self.changed(Changed::CONFIGURATION);
         }
         if matches!(self.role(), Role::Candidate | Role::PreCandidate) {
@@ -268,7 +278,7 @@ impl Node {
     /// Returns whether this node knows that it was removed, but not whether the configuration in its
     /// log that removes it is the committed one.
     fn holds_unconfirmed_removal(&self) -> bool {
-        self.changes.knows_removal
+        self.own_membership.knows_removal()
             && self.markers.history.newest().index > self.commit
             && !self.own_seat.is_member()
     }
@@ -386,7 +396,8 @@ impl Node {
 
         // Once the peer has the log up to the commit index, it has truncated all uncommitted
         // entries of earlier leaders.
-        let departing = Departure { decided_round: leader.round, ..self.departure(self.commit) };
+        let departing =
+            Departure { decided_round: leader.rounds.latest(), ..self.departure(self.commit) };
         let now = self.now;
         let last = self.log.last_index();
         if let Some(peer) = self.peer_mut(from).filter(|peer| !peer.is_replicated_to()) {

@@ -7,42 +7,16 @@
 use crate::{
     error::ReadFailure,
     input::Changed,
+    membership::gaps::DataState,
     node::Node,
     peer::{Content, Peer},
-    snapshot::meta::SnapshotMeta,
     types::{LogIndex, Role},
 };
-
-/// How much of the group's data a node holds. A witness stores stubs instead of entries, so a
-/// current or former witness can count an index as applied without having its data.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DataState {
-    /// The disk and the state machine hold everything that counts as applied.
-    Complete,
-    /// The disk holds the data, but the state machine is empty until a snapshot is installed.
-    AwaitingInstall,
-    /// The disk lacks data, as intended: the committed configuration makes this node a witness.
-    Witness,
-    /// The disk lacks data although this node is not a witness. Only a snapshot can supply it.
-    Missing,
-}
 
 impl Node {
     /// How much of the group's data this node holds.
     pub(crate) fn data_state(&self) -> DataState {
-        let newest = self.snapshots.newest.as_deref();
-        let with_data = newest.filter(|meta| !meta.lacks_data());
-        if self.changes.stubs > with_data.map_or(LogIndex::ZERO, SnapshotMeta::index) {
-            if self.changes.witness_from.is_some() {
-                DataState::Witness
-            } else {
-                DataState::Missing
-            }
-        } else if self.changes.needs_install || newest.is_some_and(SnapshotMeta::lacks_data) {
-            DataState::AwaitingInstall
-        } else {
-            DataState::Complete
-        }
+        self.gaps.state(self.snapshots.newest())
     }
 
     /// Returns whether this disk may lack a payload that no snapshot with data covers.
@@ -53,30 +27,25 @@ impl Node {
     /// Returns the index of the last stub if a snapshot with data covers it, and otherwise 0.
     /// Entries up to that index may remain in the log, but cannot be sent to peers.
     pub(crate) fn filled_stubs(&self) -> LogIndex {
-        if self.lacks_data() { LogIndex::ZERO } else { self.changes.stubs }
+        if self.lacks_data() { LogIndex::ZERO } else { self.gaps.last_stub() }
     }
 
     /// The highest index whose data is missing on this disk, or 0 if no data is missing.
     pub(crate) fn unfilled_stubs(&self) -> LogIndex {
-        if self.lacks_data() { self.changes.stubs } else { LogIndex::ZERO }
+        if self.lacks_data() { self.gaps.last_stub() } else { LogIndex::ZERO }
     }
 
     /// Returns whether this node must hold the data but still depends on entries that it stored
     /// without payloads, as a witness. It then requests a full snapshot, and acknowledges nothing
     /// as a data member until it has one.
     pub(crate) fn wants_data(&self) -> bool {
-        self.changes.needs_data && self.lacks_data()
+        self.gaps.needs_data() && self.lacks_data()
     }
 
     /// Returns the index that a snapshot must exceed to cover the stubs of this former witness.
     pub(crate) fn data_needed_above(&self) -> LogIndex {
-        let needed = self.changes.stubs.max(self.machine.emitted);
+        let needed = self.gaps.last_stub().max(self.machine.emitted());
         needed.max(self.snapshots.newest_index().next()).prev()
-    }
-
-    /// Records that the log entry at `index` holds a digest in place of its payload.
-    pub(crate) fn stub_appended(&mut self, index: LogIndex) {
-        self.changes.stubs = self.changes.stubs.max(index);
     }
 
     /// Recomputes whether each peer is sent full entries, entries without payloads or nothing, and
@@ -119,13 +88,16 @@ impl Node {
         let is_committed_witness =
             self.own_seat.is_witness() && committed.configuration.is_witness(self.hard.node);
         // A removed witness is never sent data, so it must take a requested snapshot as a witness.
-        let is_removed = self.changes.witness_from.is_some() && !self.own_seat.is_member();
-        let is_witness =
-            is_not_leader && (is_committed_witness || (is_removed && self.snapshots.wanted));
+        let is_removed = self.gaps.witness_from().is_some() && !self.own_seat.is_member();
+        let is_witness = is_not_leader
+            && (is_committed_witness || (is_removed && self.snapshots.is_requested()));
 
-        self.changes.witness_from =
-            is_witness.then(|| self.changes.witness_from.map_or(since, |from| from.min(since)));
-        self.changes.free_if_empty();
+        if is_witness {
+            self.gaps.become_witness(since);
+        } else if let Some(gaps) = self.gaps.allocated() {
+            gaps.end_witness();
+            self.gaps.free_if_empty();
+        }
 
         if is_witness && let Some(reads) = self.requests.reads.allocated() {
             // The state machine receives no more entries, so waiting reads can never complete.
@@ -137,7 +109,7 @@ impl Node {
     /// it has made the node a data member, so the state machine resumes from that snapshot and will
     /// reach that configuration.
     pub(crate) fn received_data_snapshot(&self) -> bool {
-        let newest = self.snapshots.newest.as_ref().filter(|meta| !meta.lacks_data());
+        let newest = self.snapshots.newest().filter(|meta| !meta.lacks_data());
         newest.is_some_and(|meta| meta.configuration.is_witness(self.hard.node))
             && !self.lacks_data()
     }
@@ -145,16 +117,16 @@ impl Node {
     /// Advances a witness's applied index to cover everything that is committed and durable,
     /// without emitting `Apply`.
     pub(crate) fn advance_witness(&mut self) {
-        let Some(from) = self.changes.witness_from else { return };
+        let Some(from) = self.gaps.witness_from() else { return };
         if self.received_data_snapshot() {
             return;
         }
         let ready = self.commit.min(self.writes.durable());
-        if ready <= self.machine.applied || ready < from || self.apply_is_held() {
+        if ready <= self.machine.applied() || ready < from || self.apply_is_held() {
             return;
         }
 
-        let first = self.machine.emitted.next().max(self.log.tail().first());
+        let first = self.machine.emitted().next().max(self.log.tail().first());
         let cached = self.log.tail().slice(first, ready, u64::MAX, u64::MAX).unwrap_or_default();
         for run in cached.runs() {
             self.note_emitted(run);
@@ -163,11 +135,7 @@ impl Node {
         self.machine.skip_to(ready);
         self.snapshots.install_overtaken(ready);
 
-        // The state machine has not executed these entries, so they count as missing data.
-        self.changes.stubs = self.changes.stubs.max(ready);
-        self.changes.needs_install = true;
-        // An earlier state machine failure no longer matters to a witness.
-        self.machine.failed.clear();
+        self.gaps.on_unexecuted(ready);
         self.changed(Changed::APPLIED);
     }
 
@@ -229,11 +197,11 @@ mod tests {
         let boot = Boot::new(BootId(1), 1, hard, voters).with_snapshot(meta);
         let mut node = Node::boot(options, boot, Instant(0)).unwrap();
 
-        node.stub_appended(LogIndex(4));
+        node.gaps.stub_appended(LogIndex(4));
         assert!(!node.lacks_data(), "the snapshot covers the stub");
-        node.stub_appended(LogIndex(5));
+        node.gaps.stub_appended(LogIndex(5));
         assert!(node.lacks_data());
-        node.stub_appended(LogIndex(3));
+        node.gaps.stub_appended(LogIndex(3));
         assert!(node.lacks_data(), "the highest stub counts");
     }
 }

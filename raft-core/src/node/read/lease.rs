@@ -42,8 +42,8 @@ impl Node {
         if self.commit < leader.opening {
             return Err(NoLease::NothingCommitted);
         }
-        if let Some(transfer) = &leader.transfer {
-            return Err(NoLease::Transferring { to: transfer.to });
+        if let Some(to) = leader.transfers.target() {
+            return Err(NoLease::Transferring { to });
         }
         if let Some(to) = leader.aborted_transfers.first_target() {
             return Err(NoLease::TransferAlive { to });
@@ -72,11 +72,11 @@ impl Node {
             return;
         }
         let RoleState::Leader(leader) = &self.role else { return };
-        if reply.round <= leader.lease_from {
+        if !leader.rounds.supports_lease(reply.round) {
             return;
         }
 
-        let Some(began) = leader.began(reply.round) else { return };
+        let Some(began) = leader.rounds.began(reply.round) else { return };
         let Some(peer) = self.peer_mut(from) else { return };
         let old_expiry = peer.promise.at.map(|at| at.plus(peer.promise.ns));
         // The peer's earlier and new promises not to vote are both valid, so keep the one that
@@ -91,7 +91,7 @@ impl Node {
     /// to elect another leader. Their start times are no longer reliable.
     pub(crate) fn void_lease(&mut self) {
         let RoleState::Leader(leader) = &mut self.role else { return };
-        leader.lease_from = leader.round;
+        leader.rounds.void_lease();
         for peer in &mut self.peers {
             peer.promise.forget();
         }
@@ -109,7 +109,7 @@ impl Node {
     /// than one made now.
     fn is_promise_over(&self) -> bool {
         let promise = self.options.election_min_ns;
-        self.promise.until <= self.now.plus(promise) && !self.boot_promise_holds()
+        !self.promise.outlasts(self.now.plus(promise)) && !self.boot_promise_holds()
     }
 
     /// Lowers the promise duration in the hard state to the current setting once no earlier promise
@@ -133,7 +133,7 @@ impl Node {
         }
 
         let promise = self.options.election_min_ns;
-        self.promise.until = self.promise.until.max(self.now.plus(promise));
+        self.promise.extend(self.now, promise);
         if self.hard.promise_ns != promise {
             self.settle_promise();
             if self.hard.promise_ns < promise {
@@ -142,12 +142,7 @@ impl Node {
             }
         }
 
-        // With leases off, report no promise, because `ForgetLeader` may break it. The leader may
-        // already have newer settings that enable leases, and must not rely on it.
-        self.promise.ns = if self.options.lease { promise } else { 0 };
-        if self.options.lease {
-            self.promise.stated_until = self.promise.until;
-        }
+        self.promise.state(promise, self.options.lease);
     }
 }
 

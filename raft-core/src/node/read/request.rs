@@ -9,10 +9,11 @@ use crate::{
     error::{NoLease, ReadError, Rejected},
     input::{Accepted, Capacity, Input, Issued},
     log::{Entry, EntryKind},
-    node::{Node, membership::witness::DataState},
+    membership::gaps::DataState,
+    node::Node,
     requests::{
         read::{ReadLevel, ReadRequest},
-        read_queue::{ConfirmedRead, PendingRead},
+        read_queue::ConfirmedRead,
     },
     role::state::RoleState,
     types::{Instant, Lifecycle, LogIndex, Membership, NUMBER_MAX, ReadTicket, Role},
@@ -65,7 +66,7 @@ impl Node {
                 .map_or(not_leader, |to| ReadError::Transferring { to: Some(to) }),
             Rejected::ReadQueueFull | Rejected::QueueFull => ReadError::QueueFull,
             Rejected::ApplyQueueFull => {
-                let (entries, bytes) = self.apply_backlog();
+                let (entries, bytes) = self.machine.backlog(self.commit);
                 ReadError::ApplyQueueFull { entries, bytes }
             }
             Rejected::CommitStalled => ReadError::CommitStalled,
@@ -80,7 +81,7 @@ impl Node {
             Rejected::NotInGroup => ReadError::NotInGroup,
             Rejected::Disabled => ReadError::Disabled { reason: self.disabled() },
             Rejected::Quarantined => ReadError::Quarantined,
-            Rejected::ApplyHalted => ReadError::ApplyHalted { at: *self.machine.failed },
+            Rejected::ApplyHalted => ReadError::ApplyHalted { at: self.machine.failure() },
             _ => ReadError::Halted,
         })
     }
@@ -118,7 +119,7 @@ impl Node {
         }
 
         // Reject reads that would only pile up behind a failed or lagging state machine.
-        if level != ReadLevel::Local || min_index > self.machine.applied {
+        if level != ReadLevel::Local || min_index > self.machine.applied() {
             self.check_state_machine()?;
         }
         if level == ReadLevel::ThroughLog {
@@ -143,56 +144,34 @@ impl Node {
         // deadline.
         let uncommitted = level == ReadLevel::Local && min_index > self.commit;
         let unbounded = uncommitted || min_index > self.log.last_index();
-        let deadline = deadline.or(unbounded.then_some(default_deadline));
+        let deadline = if unbounded { deadline.or(Some(default_deadline)) } else { deadline };
 
+        let applied = self.machine.applied();
+        if level == ReadLevel::Local {
+            let read = ConfirmedRead::without_leadership(ticket, min_index, level, deadline);
+            self.requests.reads.await_apply(read, applied);
+            return ticket;
+        }
         let RoleState::Leader(leader) = &self.role else {
-            if level == ReadLevel::Local {
-                self.queue_confirmed(ticket, min_index, level, deadline, false);
-            } else {
-                self.requests.reads.forward(
-                    ticket,
-                    min_index,
-                    deadline.unwrap_or(default_deadline),
-                );
-            }
+            self.requests.reads.forward(ticket, min_index, deadline.unwrap_or(default_deadline));
             return ticket;
         };
 
         // Until the leader's first entry is committed, its commit index may be below what earlier
         // leaders committed. The index of that first entry covers all of it.
-        let index = self.commit.max(leader.opening).max(min_index);
-        match level {
-            ReadLevel::Linearizable => {
-                let read = PendingRead { ticket, index, round: 0, deadline };
-                self.requests.reads.open.push_back(read);
-                self.requests.reads.watch(deadline);
-            }
-            ReadLevel::Lease => self.queue_confirmed(ticket, index, level, deadline, true),
-            ReadLevel::ThroughLog => {
-                let query = Entry { kind: EntryKind::QUERY, ..Entry::default() };
-                let index = self.append_internal(query).max(min_index);
-                self.queue_confirmed(ticket, index, level, deadline, true);
-            }
-            ReadLevel::Local => self.queue_confirmed(ticket, min_index, level, deadline, false),
+        let mut index = self.commit.max(leader.opening).max(min_index);
+        if level == ReadLevel::Linearizable {
+            self.requests.reads.await_round(ticket, index, deadline);
+            return ticket;
         }
-        ticket
-    }
 
-    /// Queues a read that needs no further confirmation and waits only for `index` to be applied.
-    /// `led` is whether the read fails if this node loses leadership.
-    fn queue_confirmed(
-        &mut self,
-        ticket: ReadTicket,
-        index: LogIndex,
-        level: ReadLevel,
-        deadline: Option<Instant>,
-        led: bool,
-    ) {
-        if index <= self.machine.applied {
-            self.requests.reads.ready.push((ticket, index, level));
-        } else {
-            self.requests.reads.confirmed(ConfirmedRead { index, ticket, level, deadline, led });
+        if level == ReadLevel::ThroughLog {
+            let query = Entry { kind: EntryKind::QUERY, ..Entry::default() };
+            index = self.append_internal(query).max(min_index);
         }
+        let read = ConfirmedRead::with_leadership(ticket, index, level, deadline);
+        self.requests.reads.await_apply(read, applied);
+        ticket
     }
 
     /// Checks that this node is running, is a member, and has state machine data to read.

@@ -4,8 +4,6 @@
 //! never ahead of the local log. The amount in flight is bounded, and entries that are no longer
 //! cached are first read back from disk. Emitting an entry also completes its proposal.
 
-use alloc::boxed::Box;
-
 use crate::{
     error::Rejected,
     input::Changed,
@@ -18,11 +16,13 @@ use crate::{
 impl Node {
     /// Handles the report that the state machine has applied everything up to `upto`.
     pub(crate) fn on_applied(&mut self, upto: LogIndex) -> Result<(), Rejected> {
-        if upto > self.machine.emitted || self.machine.failed.is_some_and(|at| upto >= at.index) {
+        if upto > self.machine.emitted()
+            || self.machine.failure().is_some_and(|at| upto >= at.index)
+        {
             return Err(Rejected::AppliedTooFar);
         }
 
-        let was_installing = self.snapshots.installing.is_some();
+        let was_installing = self.snapshots.installing().is_some();
         if was_installing {
             if upto < self.snapshots.installing_index() {
                 // The report concerns entries that were emitted before the install.
@@ -31,8 +31,8 @@ impl Node {
             self.finish_install();
         }
 
-        if upto > self.machine.applied {
-            self.advance_applied(upto);
+        if upto > self.machine.applied() {
+            self.machine.on_applied(upto);
             self.changed(Changed::APPLIED);
             self.markers_applied();
             self.decide_skips();
@@ -45,33 +45,13 @@ impl Node {
         Ok(())
     }
 
-    /// Sets the applied index to `upto`, and releases the in-flight budget of the completed
-    /// outputs.
-    #[inline(always)]
-    pub(crate) fn advance_applied(&mut self, upto: LogIndex) {
-        debug_assert!(upto > self.machine.applied, "the applied index only rises");
-        debug_assert!(upto <= self.machine.emitted, "only emitted entries are applied");
-
-        self.machine.applied = upto;
-        while let Some((last, bytes)) = self.machine.applying.first().copied() {
-            if last > upto {
-                break;
-            }
-            self.machine.applying_bytes = self.machine.applying_bytes.saturating_sub(bytes);
-            self.machine.applying.pop();
-        }
-    }
-
-    /// Handles entries that were read back for the state machine. They are kept for applying only
-    /// if they are next and already committed, because entries read for another purpose may still
-    /// be truncated.
+    /// Handles entries that were read back for the state machine.
     pub(crate) fn on_entries_for_apply(&mut self, entries: Entries) {
-        if self.machine.failed.is_some() {
-            self.on_failed_read(&entries);
-        } else if entries.first() == Some(self.machine.emitted.next()) {
-            let is_committed = entries.last().is_some_and(|last| last.index <= self.commit);
-            self.machine.fetched = is_committed.then(|| Box::new(entries));
-        } else if entries.last().is_some_and(|last| last.index == self.machine.emitted) {
+        if self.machine.has_failed() {
+            self.machine.on_failed_read(&entries);
+        } else if entries.first() == Some(self.machine.emitted().next()) {
+            self.machine.keep_fetched(entries, self.commit);
+        } else if entries.last().is_some_and(|last| last.index == self.machine.emitted()) {
             self.snapshots.handed_out.recall(&entries);
         }
     }
@@ -86,8 +66,8 @@ impl Node {
     /// Emits `Apply` for the next committed and durable entries, up to the in-flight limits.
     #[inline]
     pub(crate) fn emit_applies(&mut self) {
-        let has_more = self.machine.emitted < self.applicable();
-        if has_more || self.machine.failed.is_some() {
+        let has_more = self.machine.emitted() < self.applicable();
+        if has_more || self.machine.has_failed() {
             self.emit_more_applies();
         }
     }
@@ -98,7 +78,7 @@ impl Node {
             // Do not read entries either, because the snapshot may have replaced them.
             return;
         }
-        if self.machine.failed.is_some() {
+        if self.machine.has_failed() {
             self.fetch_failed();
             return;
         }
@@ -107,16 +87,13 @@ impl Node {
             return;
         }
 
-        while self.machine.emitted < applicable && self.is_in_service() {
-            let in_flight = self.machine.emitted.since(self.machine.applied);
-            let room = self.options.apply_inflight_entries_max.saturating_sub(in_flight);
-            let bytes =
-                self.options.apply_inflight_bytes_max.saturating_sub(self.machine.applying_bytes);
+        while self.machine.emitted() < applicable && self.is_in_service() {
+            let (room, bytes) = self.machine.room(&self.options);
             if room == 0 || bytes == 0 {
                 return;
             }
 
-            let first = self.machine.emitted.next();
+            let first = self.machine.emitted().next();
             let (ready, skip) = if self.skips.are_passed() {
                 (applicable, None)
             } else {
@@ -127,8 +104,8 @@ impl Node {
                 }
             };
 
-            let entries = match self.machine.fetched.take() {
-                Some(fetched) => Some(*fetched),
+            let entries = match self.machine.take_fetched() {
+                Some(fetched) => Some(fetched),
                 None => self.log.tail().slice(first, ready, room, bytes),
             };
             let Some(entries) = entries else {
@@ -145,7 +122,7 @@ impl Node {
 
     /// Emits the next entry as skipped, provided that it has the `digest` that the skip names.
     fn emit_skipped(&mut self, entries: Entries, digest: u64) {
-        let index = self.machine.emitted.next();
+        let index = self.machine.emitted().next();
         let Some(entry) = entries.iter().next().filter(|entry| entry.position.index == index)
         else {
             return;
@@ -193,12 +170,11 @@ impl Node {
         let ready = self.applicable();
         assert_eq!(
             first,
-            self.machine.emitted.next(),
+            self.machine.emitted().next(),
             "entries are emitted for apply without gaps"
         );
         assert!(last <= ready, "only committed, locally durable entries are applied");
 
-        self.machine.emitted = last;
         self.note_emitted(&run);
         if self.requests.tickets.is_empty() {
             // No proposals are pending on this node, as is usual for a follower.
@@ -242,8 +218,7 @@ impl Node {
     #[inline]
     pub(crate) fn emit_apply(&mut self, run: Run, first_ticket: Option<Ticket>) {
         let Extent { last, bytes, .. } = run.extent();
-        self.machine.applying.push((last, bytes));
-        self.machine.applying_bytes = self.machine.applying_bytes.saturating_add(bytes);
+        self.machine.on_emitted(last, bytes);
 
         self.outbox.emit(|| {
             let entries = Entries::from(run);
@@ -256,7 +231,7 @@ impl Node {
     fn fetch_for_apply(&mut self, first: LogIndex, ready: LogIndex, room: u64, bytes_max: u64) {
         let is_small = room.saturating_mul(2) < self.options.apply_inflight_entries_max
             || bytes_max.saturating_mul(2) < self.options.apply_inflight_bytes_max;
-        if is_small && self.machine.applying.first().is_some() {
+        if is_small && self.machine.is_busy() {
             return;
         }
 

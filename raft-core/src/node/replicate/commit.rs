@@ -35,7 +35,7 @@ impl Node {
         let durable = self.writes.durable();
         let commit = self.commit;
         let mut reached = LogIndex(self.reached_above(commit.0, durable.0, |peer| stored(peer).0)?);
-        if let Some(gate) = self.changes.data_gate
+        if let Some(gate) = self.changes.data_gate()
             && reached >= gate
             && !self.is_gate_open(gate, reached)
         {

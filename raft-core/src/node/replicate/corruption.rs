@@ -16,7 +16,7 @@ impl Node {
     pub(crate) fn on_entries_lost(&mut self, upto: LogIndex) -> Result<(), Rejected> {
         self.check_in_service()?;
         let covered = self.snapshots.newest_index();
-        if upto <= covered.min(self.machine.applied) {
+        if upto <= covered.min(self.machine.applied()) {
             if upto > self.log.base().index {
                 self.compact_to(upto);
             } else {
@@ -26,26 +26,32 @@ impl Node {
             return Ok(());
         }
 
-        let is_needed = upto > covered.max(self.machine.emitted) && upto <= self.log.last_index();
+        let is_needed = upto > covered.max(self.machine.emitted()) && upto <= self.log.last_index();
         if !is_needed || !self.own_seat.holds_data() {
             return Err(Rejected::Stale);
         }
 
-        self.changes.lost = upto;
+        self.gaps.on_entry_lost(upto);
         Ok(())
     }
 
     /// Returns the index that a snapshot must exceed, while the state machine waits for corrupt entries.
     pub(crate) fn lost_entries_above(&self) -> Option<LogIndex> {
-        let available = self.snapshots.newest_index().max(self.machine.emitted);
-        (self.changes.lost > available).then_some(available)
+        let available = self.available_upto();
+        self.gaps.lost_above(available).map(|_| available)
+    }
+
+    /// Returns the index up to which the state machine needs no more entries from the log.
+    fn available_upto(&self) -> LogIndex {
+        self.snapshots.newest_index().max(self.machine.emitted())
     }
 
     /// Forgets the report of corrupt entries once the state machine no longer waits for them.
     pub(crate) fn forget_replaced_entries(&mut self) {
-        if self.changes.lost > LogIndex::ZERO && self.lost_entries_above().is_none() {
-            self.changes.lost = LogIndex::ZERO;
-            self.changes.free_if_empty();
+        if self.gaps.is_allocated() {
+            let available = self.available_upto();
+            self.gaps.forget_lost_upto(available);
+            self.gaps.free_if_empty();
         }
     }
 
@@ -56,7 +62,8 @@ impl Node {
         before: &Configuration,
         after: &Configuration,
     ) -> Result<(), ChangeError> {
-        let is_waiting = self.changes.lost <= self.commit && self.lost_entries_above().is_some();
+        let lost = self.gaps.lost_above(self.available_upto());
+        let is_waiting = lost.is_some_and(|index| index <= self.commit);
         let loses_data =
             |member| before.seat(member).holds_data() && !after.seat(member).holds_data();
 
@@ -115,6 +122,6 @@ mod tests {
         }
 
         assert!(was_reported);
-        assert!(!node.changes.is_allocated(), "{:?}", node.changes);
+        assert!(!node.gaps.is_allocated(), "{:?}", node.gaps);
     }
 }

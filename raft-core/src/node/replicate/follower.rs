@@ -6,7 +6,6 @@
 //! against the current leader, and never acknowledges or commits beyond it, however long its log
 //! is.
 
-use alloc::boxed::Box;
 use core::mem::take;
 
 use crate::{
@@ -49,7 +48,7 @@ impl Node {
         if self.configuration.is_blank() {
             // A node without a configuration cannot use entries, so request a snapshot.
             self.become_follower(self.hard.term, Some(from));
-            self.heard.commit = self.heard.commit.max(append.commit);
+            self.heard.on_reported(append.commit);
             if let Some(peer) = self.peer_mut(from) {
                 peer.replies.need_snapshot = Some(append.round);
             }
@@ -82,12 +81,12 @@ impl Node {
     /// Appends the entries and adopts the commit index of an append that has passed the consistency
     /// check.
     fn accept_append(&mut self, append: AppendEntries) {
-        self.answer.found |= take(&mut self.answer.told_refusal);
+        self.answer.on_accepted();
         let verified = self.merge_entries(append.previous.index, append.entries);
         self.verified = self.verified.max(verified);
-        if self.hard.newcomer || self.changes.other_incarnation {
+        if self.hard.newcomer || self.own_membership.is_excluded() {
             // Not the commit index of this message, which may have been delayed.
-            self.update_newcomer(self.heard.commit);
+            self.update_newcomer(self.heard.reported());
         }
 
         if let Some(commit) = self.follower_commit(self.commit_before_data_gate(append.commit))
@@ -152,21 +151,21 @@ impl Node {
 
         self.contact = Some((from, self.now));
         self.restart_election_timer();
-        self.heard.commit = self.heard.commit.max(commit);
+        self.heard.on_reported(commit);
 
         // Use the commit index for staleness only if it is current. A leader's commit index may be
         // too low until it commits an entry of its own term, and a message from an old round is
         // outdated.
-        if round >= self.answer.round && self.log.is_of_last_term(self.hard.term, commit) {
-            self.heard.record_sample(self.now, self.commit_for_sample(), self.machine.applied);
+        if round >= self.answer.round() && self.log.is_of_last_term(self.hard.term, commit) {
+            self.heard.record_sample(self.now, self.commit_for_sample(), self.machine.applied());
         }
 
         self.give_promise();
-        if round > self.answer.round {
+        if round > self.answer.round() {
             self.watch_for_stalls();
-            self.answer.round = round;
+            self.answer.enter_round(round);
         }
-        self.answer.refused = None;
+        self.answer.forget_refusal();
     }
 
     /// Returns the commit index against which this follower measures its staleness. The leader's
@@ -174,14 +173,7 @@ impl Node {
     /// snapshot or after a restart.
     #[inline(always)]
     fn commit_for_sample(&self) -> LogIndex {
-        self.heard.commit.max(self.commit)
-    }
-
-    /// Forces the next reply to report the match index, even if it has not advanced.
-    pub(crate) fn report_match(&mut self) {
-        self.answer.found = true;
-        self.answer.told_refusal = false;
-        self.answer.refused = None;
+        self.heard.reported().max(self.commit)
     }
 
     /// Trims an append that starts below the log's compacted base, so that it starts at the base.
@@ -246,7 +238,7 @@ impl Node {
         let hint = if hint.index < committed.index { committed } else { hint };
 
         self.note(Note::AppendRefused { previous, hint });
-        self.answer.refused = Some(Box::new((previous.index, hint)));
+        self.answer.refuse(previous.index, hint);
     }
 
     /// Merges `entries`, which follow index `before`, into the log. Returns the last index that now
@@ -303,7 +295,7 @@ impl Node {
             }
         }
 
-        let fits = if plain { fresh.len() } else { self.markers_fit(&fresh) };
+        let fits = if plain { fresh.len() } else { self.markers.fitting(&fresh) };
         let fresh =
             if fits == fresh.len() { Some(fresh) } else { fresh.prefix(first.plus(fits).prev()) };
         let Some(fresh) = fresh else { return Merged::partial(first.prev()) };
@@ -318,7 +310,7 @@ impl Node {
             // there without waiting for a timeout. If nothing fits, the leader gets no hint and
             // waits for this node's disk to progress.
             let hint = LogPosition::new(accepted.term(), extent.last);
-            self.answer.refused = Some(Box::new((offered, hint)));
+            self.answer.refuse(offered, hint);
         }
 
         let verified = extent.last;
@@ -420,11 +412,11 @@ impl Node {
     /// Returns whether append replies to the current leader must be withheld for now.
     fn reply_is_held(&self) -> bool {
         self.quarantined
-            || (self.config_names_other_incarnation() && !self.changes.addressed)
+            || (self.config_names_other_incarnation() && !self.own_membership.is_addressed())
             || self.snapshots.is_persisting_first_configuration()
             // The first reply to a new leader waits until the vote promise is durable. Later
             // replies do not, so that a change of timeouts does not delay them behind a slow disk.
-            || (self.answer.told_round == 0
+            || (self.answer.is_first()
                 && self.writes.promise_ns(&self.hard) < self.hard.promise_ns)
     }
 
@@ -439,44 +431,25 @@ impl Node {
         let matched = self.acknowledged();
         // A partly received log may list an earlier incarnation of this node. The leader knows the
         // current one, and later entries will correct it.
-        let disowned = self.changes.other_incarnation && !self.config_names_other_incarnation();
+        let disowned = self.own_membership.is_excluded() && !self.config_names_other_incarnation();
         let needs_snapshot = self.wants_data() || disowned;
-        let has_update = self.answer.refused.is_some()
-            || self.answer.found
-            || self.answer.round > self.answer.told_round
-            || (matched > self.answer.told_matched && !needs_snapshot);
-        if !has_update {
-            return;
-        }
+        let Some(result) = self.answer.take_result(matched, needs_snapshot) else { return };
 
-        let mut applied = self.machine.applied;
-        let result = if needs_snapshot {
-            self.answer.refused = None;
-            // A node that the configuration does not recognize accepts any snapshot that might
-            // change that.
-            applied = if self.wants_data() { self.data_needed_above() } else { LogIndex::ZERO };
-            AppendResult::NeedSnapshot
-        } else if let Some(refused) = self.answer.refused.take() {
-            let (previous, hint) = *refused;
-            self.answer.told_refusal = true;
-            AppendResult::Refused { previous, hint }
+        let round = self.answer.round();
+        let is_newcomer = self.hard.newcomer || self.writes.is_newcomer(&self.hard);
+        let applied = if self.wants_data() {
+            self.data_needed_above()
+        } else if disowned || is_newcomer {
+            // A node that the configuration does not recognize accepts any snapshot that might change
+            // that. From a newcomer, 0 means that it cannot vote yet, or could not after a crash.
+            LogIndex::ZERO
         } else {
-            self.answer.told_matched = matched;
-            AppendResult::Matched { matched }
+            self.machine.applied()
         };
-
-        let round = self.answer.round;
-        self.answer.told_round = round;
-        self.answer.found = false;
-        if !needs_snapshot && (self.hard.newcomer || self.writes.is_newcomer(&self.hard)) {
-            // Report an applied index of 0, which tells the leader that this node cannot vote yet,
-            // or could not after a crash.
-            applied = LogIndex::ZERO;
-        }
 
         // Promise not to elect another leader only for the duration that is already on disk,
         // because a longer one may still be waiting to be written.
-        let promise_ns = self.promise.ns.min(self.writes.promise_ns(&self.hard));
+        let promise_ns = self.promise.stated_ns().min(self.writes.promise_ns(&self.hard));
         let reply = Message::AppendReply(AppendReply { round, result, promise_ns, applied });
         let Some(to) = self.peer(leader).map(|peer| peer.address(&reply)) else { return };
         self.send_to(to, reply);
@@ -484,7 +457,7 @@ impl Node {
         if self.wants_data() && !disowned {
             self.report_stored_log(leader);
         }
-        if matched > self.answer.told_matched && !needs_snapshot {
+        if self.answer.is_unreported(matched) && !needs_snapshot {
             // A rejection carries no match index, and a commit may be waiting for it, so send that
             // too.
             self.send_append_reply();

@@ -27,8 +27,8 @@ impl Node {
     /// limits.
     pub(crate) fn send_appends(&mut self) {
         let RoleState::Leader(leader) = &mut self.role else { return };
-        let round = leader.round;
-        let notice = core::mem::take(&mut leader.notice_due);
+        let round = leader.rounds.latest();
+        let notice = leader.notice.take_due();
         let notify_commit = notice || self.options.commit_notice_ns == 0;
 
         // Include witnesses that are being removed, because the removal may still be reverted.
@@ -60,10 +60,10 @@ impl Node {
         });
 
         let RoleState::Leader(leader) = &mut self.role else { return };
-        if !commit_unsent {
-            leader.notice_at = None;
-        } else if leader.notice_at.is_none() {
-            leader.notice_at = Some(self.now.plus(self.options.commit_notice_ns));
+        if commit_unsent {
+            leader.notice.schedule(self.now, self.options.commit_notice_ns);
+        } else {
+            leader.notice.cancel();
         }
     }
 
@@ -111,7 +111,7 @@ impl Node {
         if peer.progress.next <= self.log_floor() {
             // The entries that the peer needs are no longer available.
             peer.progress.become_snapshot();
-            self.snapshots.supply_due = true;
+            self.snapshots.recheck_peers();
             self.leave_fast_path();
             return;
         }

@@ -29,7 +29,7 @@ impl Node {
     /// snapshot.
     pub(crate) fn log_end_in_snapshot(&self) -> Option<LogEnd> {
         let last = self.log.last_index();
-        match &self.snapshots.newest {
+        match self.snapshots.newest() {
             Some(meta) if meta.index() == last => {
                 Some(LogEnd { stamp: meta.stamp, label: meta.label })
             }

@@ -125,12 +125,12 @@ impl Node {
             Rejected::Disabled => ProposeError::Disabled { reason: self.disabled() },
             Rejected::Quarantined => ProposeError::Quarantined,
             Rejected::Transferring => ProposeError::Transferring { to: self.transferring() },
-            Rejected::ApplyHalted => ProposeError::ApplyHalted { at: *self.machine.failed },
+            Rejected::ApplyHalted => ProposeError::ApplyHalted { at: self.machine.failure() },
             Rejected::DeadlinePassed => ProposeError::DeadlinePassed,
             Rejected::TooLarge => ProposeError::TooLarge { max: self.options.entry_bytes_max },
             Rejected::QueueFull => ProposeError::QueueFull { priority },
             Rejected::ApplyQueueFull => {
-                let (entries, bytes) = self.apply_backlog();
+                let (entries, bytes) = self.machine.backlog(self.commit);
                 ProposeError::ApplyQueueFull { entries, bytes }
             }
             Rejected::CommitStalled => ProposeError::CommitStalled,
@@ -142,7 +142,7 @@ impl Node {
 
     /// Checks that the state machine has not failed and is not too far behind to serve reads.
     pub(crate) fn check_state_machine(&self) -> Result<(), Rejected> {
-        if self.machine.failed.is_some() {
+        if self.machine.has_failed() {
             return Err(Rejected::ApplyHalted);
         }
         let full = self.apply_queue_full(&DeferredUsage::default());
@@ -152,14 +152,14 @@ impl Node {
     /// Checks whether this node accepts proposals now, and returns whether to append or defer them.
     fn admit_proposal(&self) -> Result<Admission, Rejected> {
         let admission = match &self.role {
-            RoleState::Leader(leader) if leader.transfer.is_some() => {
+            RoleState::Leader(leader) if leader.transfers.is_active() => {
                 return Err(Rejected::Transferring);
             }
             RoleState::Leader(_) if self.leads_as_witness() => return Err(Rejected::Transferring),
             RoleState::Leader(_) => {
                 self.check_not_stalled()?;
                 // Keep proposals in order by deferring this one behind earlier deferred ones.
-                let is_first = self.requests.deferred.high.waiting.is_empty();
+                let is_first = self.requests.deferred.count(Priority::High) == 0;
                 if is_first { Admission::Append } else { Admission::Defer }
             }
             RoleState::PreCandidate { .. } | RoleState::Candidate(_)
@@ -170,7 +170,7 @@ impl Node {
             _ => return Err(self.not_leader()),
         };
 
-        if self.machine.failed.is_some() { Err(Rejected::ApplyHalted) } else { Ok(admission) }
+        if self.machine.has_failed() { Err(Rejected::ApplyHalted) } else { Ok(admission) }
     }
 
     /// Returns the rejection for a request that only a leader accepts.
@@ -201,7 +201,8 @@ impl Node {
     /// Checks that a high-priority command of `size` bytes can be appended now. Pending
     /// low-priority entries do not count against the limits.
     pub(crate) fn check_append(&mut self, size: u64) -> Result<(), Rejected> {
-        let exempt = self.requests.deferred.outstanding(self.machine.emitted, self.machine.applied);
+        let exempt =
+            self.requests.deferred.outstanding(self.machine.emitted(), self.machine.applied());
         self.check_append_beyond(size, exempt)
     }
 
@@ -299,7 +300,7 @@ impl Node {
     pub(crate) fn append_own(&mut self, mut entry: Entry) -> LogIndex {
         if let RoleState::Leader(leader) = &mut self.role {
             let period = self.options.quorum_period();
-            entry.stamp = leader.clock.read(self.now, leader.contact, period);
+            entry.stamp = leader.clock.read(self.now, leader.rounds.contact(), period);
         }
         self.last_stamp = self.last_stamp.max(entry.stamp);
 

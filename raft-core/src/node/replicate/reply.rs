@@ -34,10 +34,10 @@ impl Node {
                 None => return Err(Rejected::Stale),
             },
         };
-        if !is_valid || reply.round > leader.round {
+        if !is_valid || reply.round > leader.rounds.latest() {
             return Err(Rejected::Malformed);
         }
-        if reply.round < leader.round && self.would_misjudge_disk(from, &reply) {
+        if reply.round < leader.rounds.latest() && self.would_misjudge_disk(from, &reply) {
             return Err(Rejected::Stale);
         }
 
@@ -73,7 +73,7 @@ impl Node {
         if peer.mark_responsive(now, retry_ns) {
             // The peer is responsive again, so send it any snapshot that it needs without waiting
             // for a heartbeat.
-            self.snapshots.supply_due = true;
+            self.snapshots.recheck_peers();
             self.leave_fast_path();
         }
 
@@ -104,7 +104,7 @@ impl Node {
             if ends_snapshot {
                 // A snapshot transfer has ended, so the limit on concurrent transfers may now allow
                 // one to another peer.
-                self.snapshots.supply_due = true;
+                self.snapshots.recheck_peers();
                 self.leave_fast_path();
             }
         }

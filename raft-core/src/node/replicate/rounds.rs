@@ -14,11 +14,6 @@ use crate::{
     types::{NodeId, Role},
 };
 
-/// The maximum number of unacknowledged rounds whose start time is stored. Beyond that, a new round
-/// replaces the newest stored one. An acknowledgement of the replaced round then counts from an
-/// earlier start time, which is safe. Round numbers are unaffected, so reads never wait for room.
-const OPEN_ROUNDS_MAX: usize = 64;
-
 impl Node {
     /// Runs the leader's timers: check-quorum, commit notification and heartbeat.
     pub(crate) fn on_leader_tick(&mut self) {
@@ -28,10 +23,7 @@ impl Node {
 
         let interval_ns = self.heartbeat_interval_ns();
         let RoleState::Leader(leader) = &mut self.role else { return };
-        if leader.notice_at.is_some_and(|at| self.now >= at) {
-            leader.notice_at = None;
-            leader.notice_due = true;
-        }
+        leader.notice.on_tick(self.now);
 
         if self.now >= leader.heartbeat_at {
             leader.heartbeat_at = self.now.plus(interval_ns);
@@ -56,23 +48,15 @@ impl Node {
         let RoleState::Leader(leader) = &mut self.role else { return None };
         for peer in &mut self.peers {
             // A peer that has acknowledged all earlier rounds gets a fresh response timeout.
-            if peer.progress.acked_round >= leader.round {
+            if peer.progress.acked_round >= leader.rounds.latest() {
                 peer.silence.since = self.now;
             }
         }
 
-        if leader.open_rounds.len() >= OPEN_ROUNDS_MAX {
-            leader.open_rounds.pop_back();
-        }
-        leader.round = leader.round.saturating_add(1);
-        if self.clock_back {
-            leader.lease_from = leader.round;
-        }
-        leader.open_rounds.push_back((leader.round, self.now));
-        let round = leader.round;
+        let round = leader.rounds.begin(self.now, self.clock_back);
 
         if self.peers.iter().any(Peer::needs_snapshot) {
-            self.snapshots.supply_due = true;
+            self.snapshots.recheck_peers();
             self.leave_fast_path();
         }
         self.update_quorum_round();
@@ -101,39 +85,30 @@ impl Node {
     /// of last quorum contact.
     pub(crate) fn update_quorum_round(&mut self) {
         let RoleState::Leader(leader) = &self.role else { return };
-        let newest = leader.round;
+        let newest = leader.rounds.latest();
         let acked_round = |peer: &Peer| peer.progress.acked_round;
-        let Some(reached) = self.reached_above(leader.quorum_round, newest, acked_round) else {
+        let Some(reached) = self.reached_above(leader.rounds.confirmed(), newest, acked_round)
+        else {
             return;
         };
 
         let period = self.options.quorum_period();
         let now = self.now;
         let RoleState::Leader(leader) = &mut self.role else { return };
-        debug_assert!(reached <= leader.round, "a quorum acknowledges only rounds that have begun");
-        leader.quorum_round = reached;
-        while let Some((round, began)) = leader.open_rounds.front().copied() {
-            if round > reached {
-                break;
-            }
-            leader.clock.advance(now, leader.contact, period);
-            leader.contact = leader.contact.max(began);
-            leader.clock.on_contact(leader.contact);
-            leader.open_rounds.pop_front();
-        }
+        leader.rounds.confirm(reached, &mut leader.clock, now, period);
 
         // No other leader had committed anything when that round began, and everything that earlier
         // leaders committed precedes this leader's first entry.
-        let contact = leader.contact;
+        let contact = leader.rounds.contact();
         let committed = self.commit.max(leader.opening);
-        self.heard.record_sample(contact, committed, self.machine.applied);
+        self.heard.record_sample(contact, committed, self.machine.applied());
     }
 
     /// Steps down if check-quorum is enabled and no quorum has responded within its period. Returns
     /// whether it did.
     pub(crate) fn check_quorum(&mut self) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
-        let quorum_deadline = leader.quorum_deadline(self.options.quorum_period());
+        let quorum_deadline = leader.rounds.quorum_deadline(self.options.quorum_period());
         if !self.options.check_quorum || self.now < quorum_deadline {
             return false;
         }
@@ -168,7 +143,7 @@ impl Node {
 
         let RoleState::Leader(leader) = &self.role else { return };
         for peer in self.peers.iter_mut().filter(|peer| peer.seat.is_member()) {
-            let awaits_reply = peer.progress.acked_round < leader.round;
+            let awaits_reply = peer.progress.acked_round < leader.rounds.latest();
             if awaits_reply && now.since(peer.silence.since) >= timeout_ns {
                 // Appends in flight may still arrive over a slow link, so resend nothing until the
                 // peer reports a gap.

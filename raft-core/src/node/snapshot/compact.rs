@@ -83,7 +83,7 @@ impl Node {
     /// keeps at most a seventh more entries than the retention limits allow.
     #[inline]
     pub(crate) fn compact_if_due(&mut self) {
-        if self.snapshots.newest.is_some() {
+        if self.snapshots.newest().is_some() {
             self.compact_below_snapshot(LogIndex::ZERO);
         }
     }
@@ -92,27 +92,29 @@ impl Node {
     #[inline(never)]
     pub(crate) fn compact_below_snapshot(&mut self, unwanted: LogIndex) {
         let base = self.log.base().index;
-        if self.snapshots.newest_index().min(self.machine.applied) <= base {
+        if self.snapshots.newest_index().min(self.machine.applied()) <= base {
             return;
         }
 
-        let matched = |node: &Self| {
-            let members = node.peers.iter().filter(|peer| peer.seat.is_member());
-            members.map(|peer| peer.progress.matched).min().unwrap_or(LogIndex(u64::MAX))
-        };
+        let members = self.peers.iter().filter(|peer| peer.seat.is_member());
+        let matched = members.map(|peer| peer.progress.matched);
         let is_leader = self.role() == Role::Leader;
         let snapshots = &self.snapshots;
         let options = &self.options;
-        let window = snapshots.sizes.above(snapshots.sizes.newest(), self.kept_bytes_max());
+
         let inputs = CompactionInputs {
             snapshot: snapshots.newest_index(),
-            applied: self.machine.applied,
+            applied: self.machine.applied(),
             last: self.log.last_index(),
-            lowest_match: is_leader.then(|| matched(self)),
+            lowest_match: if is_leader {
+                Some(matched.min().unwrap_or(LogIndex(u64::MAX)))
+            } else {
+                None
+            },
             transfers: if is_leader { self.retained_for_transfers() } else { None },
-            window: window.max(unwanted),
-            bound: snapshots.sizes.above(snapshots.handed_out.bytes, options.retained_bytes_max),
-            share: snapshots.sizes.above(snapshots.handed_out.bytes, self.retention_share()),
+            window: snapshots.window_start(options).max(unwanted),
+            bound: snapshots.fits_above(options.retained_bytes_max),
+            share: snapshots.fits_above(self.retention_share()),
             is_nearly_full: self.term_index_needs_snapshot() || self.capacity != Capacity::All,
         };
 
@@ -133,11 +135,11 @@ impl Node {
 
     pub(crate) fn compact_to(&mut self, target: LogIndex) {
         debug_assert!(
-            target <= self.snapshots.newest_index().min(self.machine.applied),
+            target <= self.snapshots.newest_index().min(self.machine.applied()),
             "only applied entries that a durable snapshot covers are compacted"
         );
         self.log.compact_to(target);
-        self.snapshots.sizes.cut(target);
+        self.snapshots.on_compacted(target);
         assert_eq!(self.log.base().index, target, "the log's base is the compaction target");
         for peer in &mut self.peers {
             peer.progress.on_compacted(target);

@@ -16,30 +16,22 @@ use crate::{
     node::{Node, invariant::ensure},
     output::Output,
     settings::Settings,
-    types::Instant,
 };
 
 impl Node {
     /// Emits `InstallSnapshot` for a snapshot that has become durable, and `DiscardSnapshot` for
     /// unwanted ones. Must run before further entries are emitted for applying.
     pub(crate) fn settle_snapshots(&mut self) {
-        if !self.snapshots.publishing.is_empty() {
+        if self.snapshots.publishing_count() > 0 {
             self.install_published();
         }
-        if self.snapshots.install_again {
-            self.snapshots.install_again = false;
-            self.retry_install();
-        }
-
-        let Some(unwanted) = self.snapshots.unwanted.allocated() else { return };
-        for stage in unwanted.drain(..) {
-            self.outbox.push_back(Output::DiscardSnapshot(stage));
-        }
+        self.retry_install();
+        self.outbox.extend(self.snapshots.take_unwanted().map(Output::DiscardSnapshot));
     }
 
     /// Returns the group's settings as of the last entry emitted for applying.
     pub(crate) fn settings_of_emitted(&self) -> Settings {
-        self.snapshots.handed_out.behind.as_ref().map_or(self.settings, |behind| behind.settings)
+        self.snapshots.handed_out.settings(self.settings)
     }
 
     /// Records that `run` was emitted for applying.
@@ -49,17 +41,6 @@ impl Node {
         self.snapshots.handed_out.add(run);
         if self.markers.history.len() > 0 {
             self.markers.history.settle_upto(last);
-        }
-    }
-
-    pub(crate) fn snapshot_deadline(&self) -> Option<Instant> {
-        *self.snapshots.retry_at
-    }
-
-    pub(crate) fn on_snapshot_tick(&mut self) {
-        if self.snapshots.retry_at.is_some_and(|at| self.now >= at) {
-            self.leave_fast_path();
-            self.snapshots.retry_at.clear();
         }
     }
 
@@ -75,7 +56,7 @@ impl Node {
     pub(crate) fn check_snapshots(&self) -> Result<(), &'static str> {
         let snapshots = &self.snapshots;
         let base = self.log.base().index;
-        let applied = self.machine.applied;
+        let applied = self.machine.applied();
         let newest = snapshots.newest_index();
         let covered = newest.max(snapshots.incoming().unwrap_or_default());
 
@@ -90,21 +71,21 @@ impl Node {
             "every compacted entry is applied or covered by a snapshot",
         )?;
         ensure(
-            snapshots.publishing.len() as u64 <= u64::from(self.options.persist_inflight_max),
+            snapshots.publishing_count() as u64 <= u64::from(self.options.persist_inflight_max),
             "snapshots being published do not exceed persist_inflight_max",
         )?;
 
-        if let Some(index) = *snapshots.installing {
+        if let Some(index) = snapshots.installing() {
             // A former witness may install a snapshot at its applied index, because it never
             // executed those entries.
-            let is_unapplied = index > applied || (index == applied && self.changes.needs_install);
+            let is_unapplied = index > applied || (index == applied && self.gaps.needs_install());
             ensure(
-                index <= self.machine.emitted && is_unapplied,
+                index <= self.machine.emitted() && is_unapplied,
                 "a snapshot being installed was emitted and is not yet applied",
             )?;
         }
         ensure(
-            snapshots.taking.as_ref().is_none_or(|taking| taking.index() <= self.machine.emitted),
+            snapshots.taking().is_none_or(|index| index <= self.machine.emitted()),
             "a snapshot being taken covers only entries emitted for apply",
         )
     }

@@ -32,7 +32,6 @@ impl Node {
             position.index > self.commit || blank || self.supplies_data(position),
             "a snapshot never reverts committed state (inv:monotone)"
         );
-        assert!(self.snapshots.pending.is_none(), "a write publishes at most one snapshot");
 
         // Before the log is replaced, because its terms show which proposals were superseded.
         self.end_superseded(position);
@@ -55,25 +54,22 @@ impl Node {
         // The snapshot covers any pending read of entries, or else the read is requested again.
         self.machine.cancel_fetch();
         if meta.lacks_data() {
-            self.stub_appended(position.index);
+            self.gaps.stub_appended(position.index);
         }
 
-        self.snapshots.founding |= blank;
         if position.index > self.commit || blank {
             self.adopt_settings(&meta);
         }
         self.adopt_configuration(&meta, log_matches);
 
-        let ended = &mut self.requests.ended;
-        self.requests.tickets.end_covered(position.index, |range| {
-            ended.push((range, Outcome::Unknown(UnknownReason::CoveredBySnapshot)));
-        });
+        let covered =
+            self.requests.ended.record(Outcome::Unknown(UnknownReason::CoveredBySnapshot));
+        self.requests.tickets.end_covered(position.index, covered);
         if position.index > self.commit {
             self.set_commit(position.index);
         }
 
-        let publish = PublishSnapshot { stage, meta, keep_log };
-        self.snapshots.pending = Some(Box::new(publish));
+        self.snapshots.publish(PublishSnapshot { stage, meta, keep_log }, blank);
     }
 
     /// Schedules the log on disk to be emptied and to continue after `position`. The in-memory log
@@ -85,7 +81,9 @@ impl Node {
             self.log.compact_to(position.index);
         } else {
             // Any entries stored without payloads are discarded with the log.
-            self.changes.stubs = LogIndex::ZERO;
+            if let Some(gaps) = self.gaps.allocated() {
+                gaps.truncate_from(LogIndex(1));
+            }
             self.log.reset_to(position);
         }
 
@@ -102,7 +100,7 @@ impl Node {
         if log_matches {
             self.change_pending_settings(|markers| markers.discard_settings_upto(meta.index()));
         } else {
-            self.skips_truncated(LogIndex::ZERO);
+            self.skips.truncate_from(LogIndex::ZERO);
             self.change_pending_settings(Markers::on_log_discarded);
         }
 
@@ -116,7 +114,7 @@ impl Node {
     /// committed.
     fn adopt_settings(&mut self, meta: &SnapshotMeta) {
         let before = core::mem::replace(&mut self.settings, meta.settings);
-        self.snapshots.settings_adopted(before);
+        self.snapshots.handed_out.settings_adopted(before);
         Options::adopt_shared(&mut self.options, &meta.settings);
         if before != meta.settings {
             self.retime_election();
@@ -130,36 +128,32 @@ impl Node {
         let Some(meta) = self.snapshots.finish_publishing(durable) else { return };
 
         let index = meta.index();
-        if index >= self.machine.emitted {
+        if index >= self.machine.emitted() {
             // A snapshot at index 0 carries settings but no state machine data.
             self.snapshots.handed_out.jump(index, meta.settings);
         }
 
         // A former witness needs the install even at the same index, because it never executed
         // those entries.
-        let supplies_data = index == self.machine.emitted && self.changes.needs_install;
-        if index > self.machine.emitted || supplies_data {
+        let supplies_data = index == self.machine.emitted() && self.gaps.needs_install();
+        if index > self.machine.emitted() || supplies_data {
             self.begin_install(&meta);
         }
 
-        self.snapshots.sizes.note(index, self.snapshots.handed_out.bytes);
-        assert!(
-            index >= self.snapshots.newest_index(),
-            "the published snapshot index never decreases"
-        );
-        self.snapshots.newest = Some(meta);
+        self.snapshots.make_newest(meta);
     }
 
     /// Emits `InstallSnapshot` for `meta`, which must not yet be recorded as the newest snapshot.
     fn begin_install(&mut self, meta: &SnapshotMeta) {
         self.snapshots.handed_out.continue_from(meta);
-        self.skips_covered(meta.index());
+        self.skips.on_install(meta.index(), self.log.base().index);
+        self.machine.forget_failure_upto(meta.index());
         self.emit_install(Box::new(meta.clone()));
 
         // The data is on disk now, but the state machine has it only once the install is
         // acknowledged.
-        if self.snapshots.newest.as_deref().is_some_and(SnapshotMeta::lacks_data) {
-            self.changes.needs_install = true;
+        if self.snapshots.newest().is_some_and(SnapshotMeta::lacks_data) {
+            self.gaps.await_install();
         }
 
         // A snapshot without data empties the state machine, even if it predates this node's
@@ -174,33 +168,33 @@ impl Node {
     /// Emits `InstallSnapshot`, and holds back further entries until the driver acknowledges it.
     fn emit_install(&mut self, meta: Box<SnapshotMeta>) {
         self.machine.on_install_emitted(meta.index());
-        self.snapshots.installing.set(Some(meta.index()));
+        self.snapshots.begin_install(meta.index());
         self.outbox.push_back(Output::InstallSnapshot(meta));
     }
 
     /// Returns whether applying must pause, because a newer snapshot is being persisted or an
     /// install has not been acknowledged yet.
     pub(crate) fn apply_is_held(&self) -> bool {
-        self.snapshots.installing.is_some()
-            || self.snapshots.incoming().is_some_and(|at| at > self.machine.emitted)
+        self.snapshots.installing().is_some()
+            || self.snapshots.incoming().is_some_and(|at| at > self.machine.emitted())
     }
 
     /// Returns whether a snapshot install has been emitted and not yet acknowledged.
     #[cfg(feature = "rsm")]
     pub(crate) fn is_installing(&self) -> bool {
-        self.snapshots.installing.is_some()
+        self.snapshots.installing().is_some()
     }
 
     /// Emits `InstallSnapshot` at boot if the state machine is behind the newest snapshot, as after
     /// a crash during an install.
     pub(crate) fn install_recovered(&mut self) {
-        let Some(meta) = self.snapshots.newest.clone() else { return };
+        let Some(meta) = self.snapshots.newest() else { return };
         let index = meta.index();
-        if index > self.machine.applied {
-            self.emit_install(meta);
+        if index > self.machine.applied() {
+            self.emit_install(Box::new(meta.clone()));
             // Assume that the state machine lacks data, because an earlier snapshot without data
             // may have emptied it.
-            self.changes.needs_install = true;
+            self.gaps.await_install();
         }
     }
 
@@ -208,21 +202,20 @@ impl Node {
     /// This is safe because nothing has been applied since. Does nothing if an install is already
     /// in the outbox, as it is when a newer snapshot has just become durable.
     pub(super) fn retry_install(&mut self) {
-        let Some(index) = *self.snapshots.installing else { return };
-        let Some(meta) = &self.snapshots.newest else { return };
+        let Some(meta) = self.snapshots.take_failed_install() else { return };
 
         let is_install = |output: &Output| matches!(output, Output::InstallSnapshot(_));
-        if meta.index() == index && !self.outbox.iter().any(is_install) {
-            self.outbox.push_back(Output::InstallSnapshot(meta.clone()));
+        if !self.outbox.iter().any(is_install) {
+            self.outbox.push_back(Output::InstallSnapshot(Box::new(meta.clone())));
         }
     }
 
     /// Records that the driver has acknowledged the pending snapshot install.
     pub(crate) fn finish_install(&mut self) {
-        self.snapshots.installing.clear();
-        if self.changes.needs_install {
-            self.changes.needs_install = false;
-            self.changes.free_if_empty();
+        self.snapshots.finish_install();
+        if let Some(gaps) = self.gaps.allocated() {
+            gaps.on_installed();
+            self.gaps.free_if_empty();
         }
     }
 }

@@ -72,7 +72,7 @@ impl Node {
         if term < self.hard.term {
             self.admit_non_member(from);
             self.queue_stale_reply(from);
-            self.snapshots.unwanted.push(stage);
+            self.snapshots.discard(stage);
             return Ok(());
         }
 
@@ -83,7 +83,7 @@ impl Node {
             self.adopt_identity(origin.cluster, origin.epoch);
         }
         if self.on_valid_snapshot(Some(stage), meta) != Verdict::Publish {
-            self.snapshots.unwanted.push(stage);
+            self.snapshots.discard(stage);
         }
         Ok(())
     }
@@ -160,7 +160,7 @@ impl Node {
         let blank = self.configuration.is_blank();
         let verdict = if index <= self.commit && !blank && !self.supplies_data(meta.position) {
             Verdict::Known
-        } else if self.snapshots.pending.is_some() {
+        } else if self.snapshots.has_pending() {
             Verdict::Busy
         } else {
             Verdict::Publish
@@ -193,7 +193,7 @@ impl Node {
         if verdict != Verdict::Publish || blank {
             // Force a reply here. In the other case, the match index advances when the write
             // completes, which triggers one anyway.
-            self.report_match();
+            self.answer.force_match();
         }
         verdict
     }

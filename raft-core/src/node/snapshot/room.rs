@@ -51,15 +51,15 @@ impl Node {
         self.forget_transfers();
 
         let max = self.options.retained_bytes_max;
-        let total = self.snapshots.handed_out.bytes;
+        let total = self.snapshots.handed_out.bytes();
         let retained =
-            self.retained_for_transfers().map_or(0, |from| self.snapshots.sizes.since(from, total));
+            self.retained_for_transfers().map_or(0, |from| self.snapshots.bytes_after(from));
         let remaining = max.saturating_sub(retained);
 
         if (1..max / THROTTLE_START_DIVISOR).contains(&remaining) {
             let share =
                 (remaining / THROTTLE_SHARE_DIVISOR).max(max / THROTTLE_FLOOR_DIVISOR).max(1);
-            self.watchdog.writes_upto = Some(total.saturating_add(share));
+            self.watchdog.throttle_at(total.saturating_add(share));
             self.leave_fast_path();
         } else {
             self.stop_throttling();
@@ -69,7 +69,7 @@ impl Node {
     /// Removes the write throttle.
     pub(super) fn stop_throttling(&mut self) {
         if let Some(watchdog) = self.watchdog.allocated() {
-            watchdog.writes_upto = None;
+            watchdog.remove_throttle();
             self.watchdog.free_if_empty();
         }
     }
@@ -91,7 +91,7 @@ mod tests {
         let voters = Configuration::new((1..=3).map(NodeId)).unwrap();
         let boot = Boot::new(BootId(1), 1, hard, voters);
         let mut node = Node::boot(Options::default(), boot, Instant(0)).unwrap();
-        node.watchdog.writes_upto = Some(7);
+        node.watchdog.throttle_at(7);
 
         node.snapshot_leadership_ends();
 

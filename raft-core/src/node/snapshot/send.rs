@@ -138,7 +138,7 @@ impl Node {
         }
 
         self.leave_fast_path();
-        self.snapshots.supply_due = true;
+        self.snapshots.recheck_peers();
         if enters_snapshot_state {
             self.changed(Changed::PROGRESS);
         }
@@ -151,13 +151,13 @@ impl Node {
     /// flagged as due, because new entries do not affect such peers. The current term must be
     /// durable.
     pub(crate) fn send_snapshots(&mut self) {
-        let due = core::mem::take(&mut self.snapshots.supply_due);
+        let due = self.snapshots.take_peers_due();
         let RoleState::Leader(leader) = &self.role else { return };
         if !due || !self.peers.iter().any(Peer::needs_snapshot) {
             return;
         }
 
-        let round = leader.round;
+        let round = leader.rounds.latest();
         self.shorten_backoffs();
         self.watch_for_standstill();
         self.send_log_to_former_witnesses(round);
@@ -232,10 +232,7 @@ impl Node {
         let again_at = self.now.plus(self.options.snapshot_retry());
 
         if let Some(sending) = &mut peer.progress.sending {
-            if self.now >= sending.again_at {
-                sending.again_at = again_at;
-                let number = sending.number;
-                let meta = sending.meta.clone();
+            if let Some((number, meta)) = sending.take_repetition(self.now, again_at) {
                 self.emit_send_snapshot(peer, number, meta);
             }
         } else if self.now >= peer.progress.supply.after {
@@ -245,20 +242,18 @@ impl Node {
                     let number = self.snapshots.mint();
                     peer.progress.supply.from = meta.index();
                     peer.progress.supply.sent = meta.index();
-                    peer.progress.sending = Some(Box::new(OutgoingSnapshot {
-                        number,
-                        meta: (*meta).clone(),
-                        again_at,
-                        standstill: None,
-                    }));
+                    let sending = OutgoingSnapshot::new(number, (*meta).clone(), again_at);
+                    peer.progress.sending = Some(Box::new(sending));
                     self.emit_send_snapshot(peer, number, *meta);
                 }
-                SnapshotDelivery::Driver(_) | SnapshotDelivery::Wait => {}
                 // Request a snapshot. It is taken later in this pass, or as soon as anything has
                 // been applied.
-                SnapshotDelivery::TakeNew => {
-                    self.snapshots.wanted |= self.snapshots.taking.is_none()
+                SnapshotDelivery::TakeNew if self.snapshots.taking().is_none() => {
+                    self.snapshots.request()
                 }
+                SnapshotDelivery::TakeNew
+                | SnapshotDelivery::Driver(_)
+                | SnapshotDelivery::Wait => {}
             }
         }
 
@@ -294,8 +289,8 @@ impl Node {
     /// snapshot.
     fn send_snapshot_heartbeat(&mut self, peer: &mut Peer, round: u64) {
         let base = self.log.base();
-        let sending = peer.progress.sending.as_ref().map(|sending| sending.meta.position);
-        let newest = self.snapshots.newest.as_ref().map(|meta| meta.position);
+        let sending = peer.progress.sending.as_ref().map(|sending| sending.position());
+        let newest = self.snapshots.newest().map(|meta| meta.position);
         let known = |position: &LogPosition| self.log.matches(*position);
         let previous = sending.or(newest).filter(known).unwrap_or(base);
 
@@ -313,7 +308,7 @@ impl Node {
     }
 
     fn delivery_for(&self, peer: &Peer) -> SnapshotDelivery {
-        let Some(newest) = &self.snapshots.newest else {
+        let Some(newest) = self.snapshots.newest() else {
             return match self.initial_snapshot() {
                 Some(meta) if self.suits(peer, &meta) => SnapshotDelivery::Message(Box::new(meta)),
                 _ => self.future_delivery(peer),
@@ -326,9 +321,9 @@ impl Node {
         // A future witness still gets the data until that change is committed.
         let omits_data = peer.seat.is_witness() && peer.content != Content::FullUptoStubs;
         if omits_data || newest.size_bytes == 0 {
-            return SnapshotDelivery::Message(Box::new((**newest).clone().without_data()));
+            return SnapshotDelivery::Message(Box::new(newest.clone().without_data()));
         }
-        SnapshotDelivery::Driver(newest.clone())
+        SnapshotDelivery::Driver(Box::new(newest.clone()))
     }
 
     /// Decides, for a peer that no existing snapshot suits, whether to take a new snapshot or wait.
@@ -368,8 +363,8 @@ impl Node {
     /// that it merely lags. An initial member that was removed and added again with the same disk is
     /// an example, and such a member keeps its vote under the old configuration.
     fn must_use_old_snapshot(&self, peer: &Peer) -> bool {
-        let undecided = self.skips.known.iter().any(|skip| skip.at > self.commit);
-        (self.machine.failed.is_some() || undecided) && peer.replied_at.get().is_some()
+        let undecided = self.skips.any_pending(self.commit);
+        (self.machine.has_failed() || undecided) && peer.replied_at.get().is_some()
     }
 
     /// Returns an empty snapshot at index 0 with the disk's initial configuration, if the whole log
@@ -432,7 +427,7 @@ impl Node {
         }
 
         let sent = |peer: &Peer| {
-            peer.progress.sending.as_ref().is_some_and(|sending| sending.number == id.number)
+            peer.progress.sending.as_ref().is_some_and(|sending| sending.number() == id.number)
         };
         self.peers.iter_mut().find(|peer| sent(peer)).ok_or(Rejected::StaleSnapshot)
     }

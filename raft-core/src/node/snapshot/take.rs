@@ -7,58 +7,15 @@
 use alloc::boxed::Box;
 
 use crate::{
-    base::cached::Cached,
     error::Rejected,
     input::{Capacity, Changed, Input},
     log::skips::Lookahead,
-    node::{Node, membership::witness::DataState},
-    options::Options,
+    membership::gaps::DataState,
+    node::Node,
     output::Output,
-    snapshot::{
-        PublishSnapshot, SnapshotId, SnapshotTaken, TakeSnapshotError,
-        meta::SnapshotMeta,
-        state::{PendingSnapshot, SnapshotThreshold},
-    },
-    types::{Instant, LogIndex, LogPosition, Role},
+    snapshot::{SnapshotId, SnapshotTaken, TakeSnapshotError, meta::SnapshotMeta},
+    types::{Instant, LogPosition, Role},
 };
-
-/// The minimum snapshot size assumed when comparing log growth with the snapshot, so that a nearly
-/// empty state machine is not snapshotted after every entry.
-const GROWTH_FLOOR_BYTES: u64 = 64 << 10;
-
-/// The approximate disk overhead of an entry in bytes, excluding its payload.
-const ENTRY_BYTES: u64 = 32;
-
-/// The log growth in the hard state may lag by up to the snapshot threshold divided by this.
-const GROWTH_LAG_DIVISOR: u64 = 8;
-
-/// Returns how many payload bytes may be applied after a snapshot of `size` bytes before the next
-/// is due, or `None` if there is no byte limit.
-fn bytes_limit(options: &Options, size: u64) -> Option<u64> {
-    let factor = u64::from(options.snapshot_growth);
-    let by_growth = size.max(GROWTH_FLOOR_BYTES).saturating_mul(factor);
-    match (factor, options.snapshot_bytes) {
-        (0, 0) => None,
-        (0, bytes_max) => Some(bytes_max),
-        (_, 0) => Some(by_growth),
-        (_, bytes_max) => Some(by_growth.min(bytes_max)),
-    }
-}
-
-/// Returns whether the options call for a snapshot after applying `entries` entries with `bytes` of
-/// payload since a snapshot of `size` bytes.
-fn policy_wants_snapshot(options: &Options, entries: u64, bytes: u64, size: u64) -> bool {
-    let by_count = options.snapshot_entries > 0 && entries >= options.snapshot_entries;
-    let by_bytes = bytes_limit(options, size).is_some_and(|limit| bytes > limit);
-    entries > 0 && (by_count || by_bytes)
-}
-
-/// Returns whether a nearly full store should take a snapshot, which is when that would free more
-/// space than it uses. If `expects_more` entries can still arrive, small gains are postponed.
-fn full_store_wants_snapshot(entries: u64, bytes: u64, size: u64, expects_more: bool) -> bool {
-    let freed = bytes.saturating_add(entries.saturating_mul(ENTRY_BYTES));
-    freed > if expects_more { size.max(GROWTH_FLOOR_BYTES) } else { size }
-}
 
 impl Node {
     /// Requests a snapshot now, regardless of the thresholds in `Options`.
@@ -87,7 +44,7 @@ impl Node {
         if self.halted.is_some() {
             return Err(TakeSnapshotError::Halted);
         }
-        if self.snapshots.taking.is_some() || self.snapshots.incoming().is_some() {
+        if self.snapshots.taking().is_some() || self.snapshots.incoming().is_some() {
             return Err(TakeSnapshotError::InProgress);
         }
 
@@ -105,8 +62,7 @@ impl Node {
 
     pub(crate) fn on_take_snapshot(&mut self) -> Result<(), Rejected> {
         self.check_take_snapshot().map_err(|_| Rejected::SnapshotRefused)?;
-        self.snapshots.wanted = true;
-        self.snapshots.retry_at.clear();
+        self.snapshots.request_now();
         Ok(())
     }
 
@@ -116,7 +72,7 @@ impl Node {
         self.term_index_is_nearly_full()
             && self
                 .log
-                .term_at(self.machine.emitted)
+                .term_at(self.machine.emitted())
                 .is_some_and(|term| term != self.log.base().term)
     }
 
@@ -127,56 +83,16 @@ impl Node {
         runs.saturating_mul(4) >= max.saturating_mul(3)
     }
 
-    /// Returns whether the fast path needs to call [`Node::take_if_due`].
-    #[inline(always)]
-    pub(crate) fn snapshot_may_be_due(&self) -> bool {
-        let not_due = &self.snapshots.not_due.0;
-        let emitted = &self.snapshots.handed_out;
-        self.machine.emitted >= not_due.upto || emitted.bytes > not_due.bytes
-    }
-
     /// Returns whether the hard state should be rewritten to record the log's growth, because a
     /// restart would otherwise underestimate it significantly.
     pub(crate) fn has_grown_unwritten(&self) -> bool {
-        let unwritten = self.snapshots.grown_bytes().saturating_sub(self.hard.grown_bytes);
-        unwritten > 0
-            && self.bytes_limit().is_some_and(|limit| unwritten > limit / GROWTH_LAG_DIVISOR)
-    }
-
-    fn bytes_limit(&self) -> Option<u64> {
-        let size = self.snapshots.newest.as_ref().map_or(0, |meta| meta.size_bytes);
-        bytes_limit(&self.options, size)
+        self.snapshots.has_outgrown(self.hard.grown_bytes, &self.options)
     }
 
     /// Precomputes the index and byte count up to which the fast path can skip the snapshot check.
     pub(crate) fn schedule_snapshot_check(&mut self) {
-        let snapshots = &self.snapshots;
-        let options = &self.options;
-        let never = SnapshotThreshold { upto: LogIndex(u64::MAX), bytes: u64::MAX };
-        // The hard state must record the log's growth beyond this many bytes.
-        let recorded =
-            |limit: u64| self.hard.grown_bytes.saturating_add(limit / GROWTH_LAG_DIVISOR);
-        let bytes_after = |grown: u64| snapshots.sizes.newest().saturating_add(grown);
-
-        let not_due = if snapshots.taking.is_some() || snapshots.retry_at.is_some() {
-            // Finishing the snapshot or the retry delay leaves the fast path, which recomputes
-            // this. The log still grows until then.
-            let bytes = self.bytes_limit().map(recorded).map_or(never.bytes, bytes_after);
-            SnapshotThreshold { bytes, ..never }
-        } else if snapshots.wanted
-            || self.term_index_is_nearly_full()
-            || self.capacity != Capacity::All
-        {
-            SnapshotThreshold::default()
-        } else {
-            let upto = match options.snapshot_entries {
-                0 => never.upto,
-                entries => snapshots.newest_index().plus(entries),
-            };
-            let grown = self.bytes_limit().map(|limit| recorded(limit).min(limit));
-            SnapshotThreshold { upto, bytes: grown.map_or(never.bytes, bytes_after) }
-        };
-        self.snapshots.not_due = Cached(not_due);
+        let lacks_room = self.term_index_is_nearly_full() || self.capacity != Capacity::All;
+        self.snapshots.schedule_check(self.hard.grown_bytes, lacks_room, &self.options);
     }
 
     /// Requests a snapshot at the last index emitted for applying, if one is due and can be taken.
@@ -186,34 +102,31 @@ impl Node {
         }
 
         let snapshots = &self.snapshots;
-        let entries = self.machine.emitted.since(snapshots.newest_index());
-        if entries == 0 || snapshots.taking.is_some() || snapshots.retry_at.is_some() {
+        let entries = self.machine.emitted().since(snapshots.newest_index());
+        if entries == 0 || !snapshots.can_take() {
             return;
         }
 
-        let bytes = snapshots.grown_bytes();
-        let size = snapshots.newest.as_ref().map_or(0, |meta| meta.size_bytes);
         // A leader with a full store accepts no commands, so no more entries will arrive once its
         // log is applied.
         let expects_more =
-            || self.role() != Role::Leader || self.machine.emitted < self.log.last_index();
-        let frees_space = self.capacity != Capacity::All
-            && full_store_wants_snapshot(entries, bytes, size, expects_more());
-        let is_requested = snapshots.wanted || frees_space;
-        let due = is_requested
-            || policy_wants_snapshot(&self.options, entries, bytes, size)
+            || self.role() != Role::Leader || self.machine.emitted() < self.log.last_index();
+        let frees_space =
+            self.capacity != Capacity::All && snapshots.would_free_space(entries, expects_more());
+        let due = frees_space
+            || snapshots.is_due(entries, &self.options)
             || self.term_index_needs_snapshot();
         if !due || snapshots.incoming().is_some() {
             return;
         }
 
-        if snapshots.handed_out.known_at != self.machine.emitted {
+        if !snapshots.handed_out.describes(self.machine.emitted()) {
             self.fetch_last_emitted();
             return;
         }
         if self.data_state() == DataState::Missing
-            || self.machine.failed.is_some()
-            || self.skips.straddle(self.machine.emitted)
+            || self.machine.has_failed()
+            || self.skips.straddle(self.machine.emitted())
         {
             // The state machine will not reach this index, or the index lies between an entry and
             // its skip, where a snapshot would not show whether the entry was applied.
@@ -226,19 +139,16 @@ impl Node {
     /// Emits `TakeSnapshot` for the last emitted entry. A witness publishes the metadata instead.
     fn begin_taking(&mut self) {
         let Some(meta) = self.metadata_of_emitted() else { return };
-        self.snapshots.wanted = false;
-        if self.changes.witness_from.is_some() && !self.received_data_snapshot() {
+
+        if self.gaps.witness_from().is_some() && !self.received_data_snapshot() {
             // A witness has no data, so the metadata is the whole snapshot.
             let digest = SnapshotMeta::WITHOUT_DATA;
             self.publish_own(SnapshotMeta { digest, ..meta });
             return;
         }
 
-        let number = self.snapshots.mint();
+        let number = self.snapshots.begin_taking(meta.clone());
         let id = SnapshotId { tag: self.writes.tag(), number };
-        let bytes = self.snapshots.handed_out.bytes;
-        self.snapshots.taking =
-            Some(Box::new(PendingSnapshot { number, meta: meta.clone(), bytes }));
         let meta = Box::new(SnapshotMeta { size_bytes: SnapshotMeta::SIZE_UNKNOWN, ..meta });
         self.outbox.push_back(Output::TakeSnapshot { id, meta });
     }
@@ -246,18 +156,18 @@ impl Node {
     /// Builds the snapshot metadata as of the last entry emitted for applying, with digest and size
     /// set to 0.
     pub(super) fn metadata_of_emitted(&self) -> Option<SnapshotMeta> {
-        let term = self.log.term_at(self.machine.emitted)?;
-        let active = self.markers.history.at(self.machine.emitted);
-        assert!(active.index <= self.machine.emitted, "inv:configuration-safety");
+        let term = self.log.term_at(self.machine.emitted())?;
+        let active = self.markers.history.at(self.machine.emitted());
+        assert!(active.index <= self.machine.emitted(), "inv:configuration-safety");
 
-        let emitted = &self.snapshots.handed_out;
+        let (stamp, label) = self.snapshots.handed_out.stamp_and_label();
         Some(SnapshotMeta {
-            position: LogPosition::new(term, self.machine.emitted),
+            position: LogPosition::new(term, self.machine.emitted()),
             configuration: active.configuration.clone(),
             configuration_index: active.index,
             settings: self.settings_of_emitted(),
-            stamp: emitted.stamp,
-            label: emitted.label,
+            stamp,
+            label,
             machine_id: self.options.machine_id,
             digest: 0,
             size_bytes: 0,
@@ -268,7 +178,7 @@ impl Node {
     /// snapshot metadata needs its timestamp and label. This is unnecessary if more entries are
     /// about to be emitted, which supply both.
     fn fetch_last_emitted(&mut self) {
-        let last = self.machine.emitted;
+        let last = self.machine.emitted();
         // The commit of a skip of the next entry may need the peer that waits for this snapshot.
         let awaits_skip = self.skips.lookahead(last.next(), self.commit) == Lookahead::Wait;
 
@@ -280,10 +190,9 @@ impl Node {
     /// Publishes a witness's own snapshot, which has no data.
     fn publish_own(&mut self, meta: SnapshotMeta) {
         // The log may still be complete, but the data is gone once it is compacted up to here.
-        self.stub_appended(meta.index());
+        self.gaps.stub_appended(meta.index());
         self.writes.on_publish(meta.index());
-        let publish = PublishSnapshot { stage: None, meta, keep_log: true };
-        self.snapshots.pending = Some(Box::new(publish));
+        self.snapshots.publish_own(meta);
 
         // Request another pass, which builds the write that publishes the snapshot.
         self.unsettled = true;
@@ -294,12 +203,12 @@ impl Node {
             return Err(Rejected::Malformed);
         }
 
-        let taking = self.finish_taking(taken.id)?;
-        if taking.index() > self.snapshots.newest_index() {
-            self.snapshots.sizes.note(taking.index(), taking.bytes);
-            let SnapshotTaken { digest, size_bytes, .. } = taken;
-            let meta = SnapshotMeta { digest, size_bytes, ..taking.meta };
-            self.snapshots.newest = Some(Box::new(meta));
+        if taken.id.tag != self.writes.tag() {
+            return Err(Rejected::StaleSnapshot);
+        }
+
+        let is_newest = self.snapshots.on_taken(taken)?;
+        if is_newest {
             self.changed(Changed::SNAPSHOT);
         }
         Ok(())
@@ -308,50 +217,9 @@ impl Node {
     /// Handles the report that a snapshot could not be taken. The log is kept, and the snapshot is
     /// requested again after `snapshot_retry_ns`.
     pub(crate) fn on_snapshot_failed(&mut self, id: SnapshotId) -> Result<(), Rejected> {
-        self.finish_taking(id)?;
-        self.snapshots.wanted = true;
-        self.snapshots.retry_at.set(Some(self.now.plus(self.options.snapshot_retry())));
-        Ok(())
-    }
-
-    fn finish_taking(&mut self, id: SnapshotId) -> Result<Box<PendingSnapshot>, Rejected> {
-        let is_current =
-            self.snapshots.taking.as_ref().is_some_and(|taking| taking.number == id.number);
-        if !is_current || id.tag != self.writes.tag() {
+        if id.tag != self.writes.tag() {
             return Err(Rejected::StaleSnapshot);
         }
-        self.snapshots.taking.take().ok_or(Rejected::StaleSnapshot)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Checks each snapshot threshold separately and in combination.
-    #[test]
-    fn the_policy_counts_entries_and_bytes_and_requires_a_new_entry() {
-        let limits = [(0, 0, 0), (3, 0, 0), (0, 2, 0), (3, 2, 0), (0, 0, 100_000), (3, 2, 100_000)];
-        for (every, factor, bytes_max) in limits {
-            let options = Options {
-                snapshot_entries: every,
-                snapshot_growth: factor,
-                snapshot_bytes: bytes_max,
-                ..Options::default()
-            };
-            for entries in 0..6 {
-                for bytes in [0, 100_000, 131_072, 131_073, 200_000, 200_001] {
-                    for size in [0_u64, 65_536, 100_000] {
-                        let counted = every != 0 && entries >= every;
-                        let measured = if size < 65_536 { 65_536 } else { size };
-                        let grown = factor != 0 && bytes > measured * u64::from(factor);
-                        let many = bytes_max != 0 && bytes > bytes_max;
-                        let want = entries != 0 && (counted || grown || many);
-                        let got = policy_wants_snapshot(&options, entries, bytes, size);
-                        assert_eq!(got, want, "{options:?}: {entries} {bytes} {size}");
-                    }
-                }
-            }
-        }
+        self.snapshots.on_take_failed(id.number, self.now.plus(self.options.snapshot_retry()))
     }
 }

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use crate::{
     node::Node,
-    peer::{Peer, supply::Standstill},
+    peer::{Peer, supply::OutgoingSnapshot},
     types::NodeId,
 };
 
@@ -14,7 +14,11 @@ impl Node {
         let max = u64::from(self.options.snapshot_sends_max);
         let is_receiving = |peer: &&Peer| peer.seat.is_member() && peer.progress.sending.is_some();
         let receivers = self.peers.iter().filter(is_receiving);
-        let delays_voters = |peer: &&Peer| peer.seat.is_voter() && !self.is_transfer_overdue(peer);
+        let timeout_ns = self.default_stall_timeout();
+        let is_overdue = |sending: &OutgoingSnapshot| sending.is_overdue(self.now, timeout_ns);
+        let delays_voters = |peer: &&Peer| {
+            peer.seat.is_voter() && !peer.progress.sending.as_deref().is_some_and(is_overdue)
+        };
         let to_voters = receivers.clone().filter(delays_voters).count() as u64;
         let to_members = receivers.count() as u64;
 
@@ -49,21 +53,10 @@ impl Node {
     pub(super) fn watch_for_standstill(&mut self) {
         let is_commit_awaited =
             self.log.last_index() > self.commit || self.commit_awaits_snapshot();
-        let fresh = Standstill { commit: self.commit, since: self.now };
 
         for peer in &mut self.peers {
             let Some(sending) = &mut peer.progress.sending else { continue };
-            let ongoing = sending.standstill.filter(|earlier| earlier.commit == fresh.commit);
-            sending.standstill = is_commit_awaited.then_some(ongoing.unwrap_or(fresh));
+            sending.watch_commit(self.commit, is_commit_awaited, self.now);
         }
-    }
-
-    /// Returns whether a standstill has lasted for the default stall timeout during the transfer to
-    /// `peer`. The peer's disk may hang, while another voter could restore the quorum.
-    fn is_transfer_overdue(&self, peer: &Peer) -> bool {
-        let Some(sending) = &peer.progress.sending else { return false };
-        let Some(standstill) = sending.standstill else { return false };
-
-        self.now.since(standstill.since) >= self.default_stall_timeout()
     }
 }

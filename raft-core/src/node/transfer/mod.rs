@@ -4,7 +4,7 @@
 //! immediately. The target must win a normal vote, and the old leader remains leader until it sees
 //! the higher term. If the transfer fails, the old leader accepts requests again.
 
-pub(crate) mod full;
+mod full;
 pub(crate) mod offer;
 pub(crate) mod send;
 pub(crate) mod target;
@@ -12,14 +12,14 @@ pub(crate) mod target;
 use core::cmp::Reverse;
 
 use crate::{
-    error::{OperationFailure, ReadFailure, Rejected},
+    error::{OperationFailure, Rejected},
     input::{Accepted, Input, Issued},
     membership::guard::Readiness,
     node::Node,
     peer::Peer,
     requests::leadership::{TransferError, TransferRequest, TransferStatus},
-    role::{state::RoleState, transfer::Transfer},
-    types::{Instant, LogPosition, NUMBER_MAX, NodeId, OperationTicket},
+    role::{state::RoleState, transfer::EndedTransfer},
+    types::{Instant, NUMBER_MAX, NodeId, OperationTicket},
 };
 
 impl Node {
@@ -59,10 +59,7 @@ impl Node {
 
     /// Returns the target of the leadership transfer in progress, if any.
     pub(crate) fn transferring(&self) -> Option<NodeId> {
-        match &self.role {
-            RoleState::Leader(leader) => leader.transfer.as_ref().map(|transfer| transfer.to),
-            _ => None,
-        }
+        self.role.leader()?.transfers.target()
     }
 
     /// Returns whether this leader is about to hand over. It should append nothing, because its
@@ -74,9 +71,7 @@ impl Node {
     /// Returns the state of the leadership transfer in progress, or `None` if there is none.
     #[must_use]
     pub fn transfer_status(&self) -> Option<TransferStatus> {
-        let RoleState::Leader(leader) = &self.role else { return None };
-        let Transfer { to, told, deadline, .. } = &**leader.transfer.as_ref()?;
-        Some(TransferStatus { to: *to, told: told.is_some(), deadline: *deadline })
+        self.role.leader()?.transfers.status()
     }
 
     /// Validates a transfer request and returns its target.
@@ -89,11 +84,11 @@ impl Node {
         };
 
         if request.to == Some(self.hard.node) {
-            return match &leader.transfer {
+            return match leader.transfers.status() {
                 Some(transfer) if !request.replace || !self.options.can_lead => {
                     Err(TransferError::TransferInProgress { to: transfer.to })
                 }
-                Some(transfer) if transfer.told.is_some() => Err(TransferError::TooLate),
+                Some(transfer) if transfer.told => Err(TransferError::TooLate),
                 _ => Ok(self.hard.node),
             };
         }
@@ -106,10 +101,10 @@ impl Node {
             let peer = self.peer(to).filter(|peer| peer.seat.is_member());
             self.check_target(peer.ok_or(TransferError::NotMember)?)?;
         }
-        if let Some(transfer) = &leader.transfer
+        if let Some(to) = leader.transfers.target()
             && !request.replace
         {
-            return Err(TransferError::TransferInProgress { to: transfer.to });
+            return Err(TransferError::TransferInProgress { to });
         }
         request.to.or_else(|| self.best_target()).ok_or(TransferError::NoCandidate)
     }
@@ -155,11 +150,7 @@ impl Node {
             return Err(TransferError::NotLeader { hint: self.leader_hint() });
         };
 
-        match &leader.transfer {
-            None => Err(TransferError::NoTransfer),
-            Some(transfer) if transfer.told.is_some() => Err(TransferError::TooLate),
-            Some(_) => Ok(()),
-        }
+        leader.transfers.check_cancel()
     }
 
     pub(crate) fn on_transfer(&mut self, request: TransferRequest) -> Result<(), Rejected> {
@@ -175,7 +166,7 @@ impl Node {
         } else if let RoleState::Leader(leader) = &self.role {
             let opening = leader.opening;
             self.end_transfer(OperationFailure::Cancelled);
-            self.end_operation(ticket, Ok(opening));
+            self.requests.operations.end(ticket, Ok(opening));
         }
         Ok(())
     }
@@ -203,14 +194,13 @@ impl Node {
 
         let deadline = self.now.plus(self.effective_transfer_timeout());
         let RoleState::Leader(leader) = &mut self.role else { return };
-        leader.transfers = leader.transfers.saturating_add(1);
-        let number = leader.transfers;
-        let transfer = Transfer { ticket, to, number, deadline, told: None, due: true };
-        leader.transfer = Some(alloc::boxed::Box::new(transfer));
+        leader.transfers.begin(to, ticket, deadline);
 
         // Fail the pending reads. They would need heartbeat rounds, which renew the followers'
         // promises not to elect another leader and would keep them from electing the target.
-        self.fail_confirmed_reads(ReadFailure::Transferring { to });
+        if let Some(reads) = self.requests.reads.allocated() {
+            reads.begin_transfer(to);
+        }
     }
 
     /// Returns the transfer timeout in nanoseconds: `transfer_timeout_ns`, or twice the duration of
@@ -223,31 +213,26 @@ impl Node {
     /// Ends the transfer in progress, if any. If `TimeoutNow` was already sent, it may still arrive
     /// at any time, so the leader keeps tracking it.
     pub(crate) fn end_transfer(&mut self, failure: OperationFailure) {
-        let announced = self.abort_transfer(failure);
-        self.resume_leading(announced);
+        if let Some(transfer) = self.abort_transfer(failure) {
+            self.resume_leading(transfer);
+        }
     }
 
-    /// Reports the transfer in progress as failed. Returns the log position in its `TimeoutNow`, if
-    /// one was sent, which a node that keeps leading must pass to [`Node::resume_leading`].
-    fn abort_transfer(&mut self, failure: OperationFailure) -> Option<LogPosition> {
+    /// Reports the transfer in progress as failed, and returns it. A node that keeps leading must pass
+    /// it to [`Node::resume_leading`].
+    fn abort_transfer(&mut self, failure: OperationFailure) -> Option<EndedTransfer> {
         let RoleState::Leader(leader) = &mut self.role else { return None };
-        let transfer = leader.transfer.take()?;
+        let transfer = leader.abort_transfer()?;
         if let Some(ticket) = transfer.ticket {
-            self.end_operation(ticket, Err(failure));
+            self.requests.operations.end(ticket, Err(failure));
         }
-
-        let announced = transfer.told?;
-        if let RoleState::Leader(leader) = &mut self.role {
-            let from_round = leader.round.saturating_add(1);
-            leader.aborted_transfers.add(transfer.to, announced.index, from_round);
-        }
-        Some(announced)
+        Some(transfer)
     }
 
     /// Makes the `TimeoutNow` of an aborted transfer void. A node that has stepped down meanwhile
     /// appends nothing, because with the longest log it would refuse its vote to every successor.
-    fn resume_leading(&mut self, announced: Option<LogPosition>) {
-        let Some(announced) = announced else { return };
+    fn resume_leading(&mut self, aborted: EndedTransfer) {
+        let Some(announced) = aborted.announced else { return };
         let RoleState::Leader(_) = self.role else { return };
 
         // Extend the log past the position in `TimeoutNow`. The target then ignores that message

@@ -1,14 +1,12 @@
 //! Transfers that a leader starts on its own, because it is unhealthy or should not lead.
 
 use crate::{
-    node::{
-        Node,
-        stall::{StallTimer, Stalls},
-    },
+    node::Node,
     peer::Peer,
     requests::leadership::TransferRequest,
     role::state::RoleState,
     types::{LogIndex, NodeId},
+    watchdog::Stalls,
 };
 
 impl Node {
@@ -27,7 +25,7 @@ impl Node {
             || !can_serve
             || self.overdue_replay().is_some()
             || self.overdue_skip().is_some();
-        if !wants_successor || self.now < leader.offer_at || leader.transfer.is_some() {
+        if !wants_successor || !leader.transfers.may_offer(self.now) {
             return;
         }
 
@@ -39,9 +37,11 @@ impl Node {
 
         let again_at = self.now.plus(self.stall_timeout());
         if let RoleState::Leader(leader) = &mut self.role {
-            leader.offer_at = again_at;
+            leader.transfers.allow_offer_at(again_at);
         }
-        self.note_offer_when_full();
+        if self.stalls().store {
+            self.watchdog.note_offer();
+        }
         self.begin_transfer(to, None);
     }
 
@@ -49,11 +49,8 @@ impl Node {
     /// disk extends the pause so that proposals get through, but such a leader rejects them anyway.
     fn limit_offer_pause(&mut self) {
         let latest = self.now.plus(self.default_stall_timeout());
-        // The limit counts from the end of a transfer, which blocks reads and membership changes.
-        if let RoleState::Leader(leader) = &mut self.role
-            && leader.transfer.is_none()
-        {
-            leader.offer_at = leader.offer_at.min(latest);
+        if let RoleState::Leader(leader) = &mut self.role {
+            leader.transfers.limit_offer_pause(latest);
         }
     }
 
@@ -63,19 +60,14 @@ impl Node {
         let RoleState::Leader(leader) = &self.role else { return None };
         let end = leader.opening.prev();
 
-        (self.machine.applied < end && self.is_overdue()).then_some(end)
+        (self.machine.applied() < end && self.is_overdue()).then_some(end)
     }
 
     /// Returns the target of a skip that this leader has not committed within a stall timeout, if its
     /// snapshot contains that entry. It cannot catch up a follower that needs a snapshot.
     fn overdue_skip(&self) -> Option<LogIndex> {
-        let skip = self.skips.straddling(self.snapshots.newest_index())?;
-        (skip.at > self.commit && self.is_overdue()).then_some(skip.target)
-    }
-
-    /// Returns whether the log has an uncommitted skip of the entry at `index`.
-    fn is_skip_pending(&self, index: LogIndex) -> bool {
-        self.skips.known.iter().any(|skip| skip.target == index && skip.at > self.commit)
+        let target = self.skips.uncommitted_across(self.snapshots.newest_index(), self.commit)?;
+        self.is_overdue().then_some(target)
     }
 
     /// Returns whether this leader has had enough time to finish the work of earlier terms.
@@ -117,17 +109,17 @@ impl Node {
         let recoverable = self.options.can_lead || self.peers.iter().any(declined);
 
         // Voters with full storage could otherwise pass leadership among themselves forever.
-        let was_elected_full = self.watchdog.store.is_some_and(|full| full.since < self.role_since);
+        let was_elected_full = self.watchdog.was_full_before(self.role_since);
 
         if self.better_leader().is_some() && !(gives_way && was_elected_full) {
             self.end_offer_pause();
         } else if (broken && recoverable) || gives_way || all_declined {
             if gives_way {
-                self.note_step_down_when_full();
+                self.watchdog.note_step_down();
             }
             self.step_down();
-            self.election.at = self.now.plus(self.default_stall_timeout().saturating_mul(2));
-            self.election.waited = true;
+            self.election
+                .stay_out_until(self.now.plus(self.default_stall_timeout().saturating_mul(2)));
         }
     }
 
@@ -150,13 +142,13 @@ impl Node {
     /// Returns whether this node's disk or state machine is stalled, or its state machine has failed.
     pub(super) fn is_broken(&self) -> bool {
         let Stalls { disk, machine, .. } = self.stalls();
-        disk || machine || self.machine.failed.is_some()
+        disk || machine || self.machine.has_failed()
     }
 
     /// Allows the next offer of leadership immediately.
     pub(crate) const fn end_offer_pause(&mut self) {
         if let RoleState::Leader(leader) = &mut self.role {
-            leader.offer_at = self.now;
+            leader.transfers.allow_offer_at(self.now);
         }
     }
 
@@ -171,46 +163,56 @@ impl Node {
     /// Returns the most up-to-date member that is ready to lead and does not share this leader's
     /// problem.
     fn better_leader(&self) -> Option<NodeId> {
-        let Stalls { disk, machine, store } = self.stalls();
-        let base_timeout_ns = self.default_stall_timeout();
-        let is_overtaken = |timer: StallTimer| timer.is_overtaken(self.now, base_timeout_ns);
-        let disk_overtaken = self.watchdog.disk.is_some_and(is_overtaken);
-        let machine_overtaken = self.watchdog.machine.is_some_and(is_overtaken);
-
-        // At protocol level 0, peers report no applied index, so any of them is worth trying. Each
-        // leader first serves for a full stall timeout, or an entry that no state machine can apply
-        // would make leadership rotate constantly.
-        let has_served_long = self.now.since(self.role_since) >= self.stall_timeout();
-        let is_worth_trying =
-            |peer: &Peer| has_served_long && peer.highest_applied() == LogIndex::ZERO;
-        let replay_end = self.overdue_replay();
-        let has_replayed = |peer: &Peer| replay_end.is_some_and(|end| peer.applied >= end);
-        let skip_target = self.overdue_skip();
-        let can_skip =
-            |peer: &Peer| skip_target.is_some_and(|target| peer.highest_applied() < target);
-        let is_preferred = |peer: &Peer| self.options.priority == 0 && self.may_be_applying(peer);
-        let is_healthier = |peer: &Peer| match *self.machine.failed {
-            _ if !self.options.can_lead => true,
-            // A peer that has applied the entry would stop as soon as it had committed the skip.
-            Some(failure) if self.is_skip_pending(failure.index) => false,
-            Some(failure) => peer.applied >= failure.index || is_worth_trying(peer),
-            None if disk => disk_overtaken && peer.progress.matched > self.writes.durable(),
-            None if machine => {
-                (machine_overtaken && peer.applied > self.machine.applied) || is_worth_trying(peer)
-            }
-            None => store || is_preferred(peer) || has_replayed(peer) || can_skip(peer),
-        };
-
-        let is_ready = |peer: &&Peer| {
-            !peer.declined_transfer && is_healthier(peer) && self.check_target(peer).is_ok()
-        };
-        let ready = self.peers.iter().rev().filter(is_ready);
-
         // The target may be as unfit as this node. Ties go to the next higher id, so that two such
         // nodes do not pass leadership back and forth.
         let rotates = !self.can_serve();
-        let is_next = |peer: &Peer| rotates && peer.id > self.hard.node;
-        let rank = |peer: &&Peer| (peer.progress.matched, peer.applied, is_next(peer));
-        ready.max_by_key(rank).map(|peer| peer.id)
+        let rank = |peer: &&Peer| {
+            let is_next = rotates && peer.id > self.hard.node;
+            (peer.progress.matched, peer.applied, is_next)
+        };
+
+        let is_ready = |peer: &&Peer| {
+            !peer.declined_transfer && self.is_healthier(peer) && self.check_target(peer).is_ok()
+        };
+        self.peers.iter().rev().filter(is_ready).max_by_key(rank).map(|peer| peer.id)
+    }
+
+    /// Returns whether `peer` is free of the problem for which this leader seeks a successor.
+    fn is_healthier(&self, peer: &Peer) -> bool {
+        if !self.options.can_lead {
+            return true;
+        }
+
+        if let Some(failure) = self.machine.failure() {
+            // A peer that has applied the entry would stop as soon as it had committed the skip.
+            if self.skips.is_pending_for(failure.index, self.commit) {
+                return false;
+            }
+            return peer.applied >= failure.index || self.is_worth_trying(peer);
+        }
+
+        let stalls = self.stalls();
+        let overtaken = self.watchdog.overtaken(self.now, self.default_stall_timeout());
+        if stalls.disk {
+            return overtaken.disk && peer.progress.matched > self.writes.durable();
+        }
+        if stalls.machine {
+            let has_applied_more = overtaken.machine && peer.applied > self.machine.applied();
+            return has_applied_more || self.is_worth_trying(peer);
+        }
+
+        let is_preferred = self.options.priority == 0 && self.may_be_applying(peer);
+        let has_replayed = self.overdue_replay().is_some_and(|end| peer.applied >= end);
+        let can_skip = self.overdue_skip().is_some_and(|target| peer.highest_applied() < target);
+        stalls.store || is_preferred || has_replayed || can_skip
+    }
+
+    /// Returns whether to offer leadership to `peer` without knowing that its state machine works.
+    ///
+    /// At protocol level 0, peers report no applied index, so any of them is worth trying. Each
+    /// leader first serves for a full stall timeout, or an entry that no state machine can apply
+    /// would make leadership rotate constantly.
+    fn is_worth_trying(&self, peer: &Peer) -> bool {
+        self.is_overdue() && peer.highest_applied() == LogIndex::ZERO
     }
 }

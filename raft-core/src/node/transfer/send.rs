@@ -5,14 +5,12 @@
 //! heartbeat in case it is lost. The transfer counts as successful only when an append from the
 //! target arrives in a higher term.
 
-use alloc::boxed::Box;
-
 use crate::{
-    error::{HaltReason, OperationFailure, Rejected, UnknownReason},
-    message::{AppendReply, Message, TimeoutNow, TransferRefusal, TransferRefused},
-    node::Node,
+    error::{OperationFailure, Rejected, UnknownReason},
+    message::{AppendReply, Message, TransferRefusal, TransferRefused},
+    node::{Node, settle::unknown_after},
     peer::Peer,
-    role::{state::RoleState, transfer::WatchedTransfer},
+    role::{state::RoleState, transfer::Handover},
     types::{Instant, LogIndex, NodeId, Term, earliest},
 };
 
@@ -20,50 +18,28 @@ impl Node {
     /// Sends a due `TimeoutNow` or `TransferRefused` message. The caller must have checked that the
     /// current term is durable.
     pub(crate) fn send_transfer(&mut self) {
-        self.send_transfer_refusal();
+        if let Some((to, refusal)) = self.handover.allocated().and_then(Handover::take_refusal) {
+            self.send_to_peer(to, Message::TransferRefused(refusal));
+        }
         self.send_timeout_now();
-    }
-
-    fn send_transfer_refusal(&mut self) {
-        let Some(handover) = self.handover.allocated() else { return };
-        let Some(refusal) = &mut handover.refused else { return };
-        let Some(to) = refusal.to.take() else { return };
-
-        let message = refusal.answer;
-        self.with_peers(|node, peer| {
-            if peer.id == to {
-                node.send(peer, Message::TransferRefused(message));
-            }
-        });
     }
 
     /// Sends a due `TimeoutNow` if the target has the leader's whole log.
     fn send_timeout_now(&mut self) {
-        let RoleState::Leader(leader) = &self.role else { return };
-        let Some(transfer) = leader.transfer.as_ref().filter(|transfer| transfer.due) else {
-            return;
-        };
-        let to = transfer.to;
-        let number = transfer.number;
-        let last = self.log.last();
-        let is_caught_up_target = |peer: &Peer| {
-            peer.id == to && peer.seat.may_lead() && peer.progress.matched == last.index
-        };
-        if !self.peers.iter().any(is_caught_up_target) {
+        let RoleState::Leader(leader) = &mut self.role else { return };
+        if !leader.transfers.is_active() {
             return;
         }
 
-        if let RoleState::Leader(leader) = &mut self.role
-            && let Some(transfer) = &mut leader.transfer
-        {
-            transfer.told = Some(last);
-            transfer.due = false;
+        let last = self.log.last();
+        let is_caught_up = |to| {
+            self.peers.iter().any(|peer| {
+                peer.id == to && peer.seat.may_lead() && peer.progress.matched == last.index
+            })
+        };
+        if let Some((to, request)) = leader.transfers.take_timeout_now(last, is_caught_up) {
+            self.send_to_peer(to, Message::TimeoutNow(request));
         }
-        self.with_peers(|node, peer| {
-            if peer.id == to {
-                node.send(peer, Message::TimeoutNow(TimeoutNow { transfer: number, last }));
-            }
-        });
     }
 
     /// Handles the target's refusal of the transfer in progress.
@@ -73,27 +49,25 @@ impl Node {
         refusal: TransferRefused,
     ) -> Result<(), Rejected> {
         let RoleState::Leader(leader) = &self.role else { return Err(Rejected::Stale) };
-        let is_current = leader.transfer.as_ref().is_some_and(|transfer| {
-            transfer.to == from && transfer.number == refusal.transfer && transfer.told.is_some()
-        });
-        if !is_current {
+        if !leader.transfers.awaits_answer(from, refusal.transfer) {
             return Err(Rejected::Stale);
         }
 
-        let offered = leader.transfer.as_ref().is_some_and(|transfer| transfer.ticket.is_none());
-        let announced = self.abort_transfer(OperationFailure::Refused(refusal.reason));
+        let Some(transfer) = self.abort_transfer(OperationFailure::Refused(refusal.reason)) else {
+            return Err(Rejected::Stale);
+        };
         if refusal.reason == TransferRefusal::Ineligible {
             self.note_failed_transfer(from);
-            self.note_declined_transfer(from, offered);
+            self.note_declined_transfer(from, transfer.ticket.is_none());
         }
-        self.resume_leading(announced);
+        self.resume_leading(transfer);
         Ok(())
     }
 
     /// Records that the latest transfer, to `to`, failed, so that all other voters are tried first.
     fn note_failed_transfer(&mut self, to: NodeId) {
         let RoleState::Leader(leader) = &self.role else { return };
-        let number = leader.transfers;
+        let number = leader.transfers.started();
         if let Some(peer) = self.peer_mut(to) {
             peer.progress.supply.failed_transfer = number;
         }
@@ -119,40 +93,35 @@ impl Node {
     /// Returns when the transfer in progress times out, or when a former leader stops waiting for
     /// its result.
     pub(crate) fn transfer_deadline(&self) -> Option<Instant> {
-        let watched = self.handover.watched.as_ref().map(|watched| watched.deadline);
-        let RoleState::Leader(leader) = &self.role else { return watched };
-        let pending = leader.transfer.as_ref().map(|transfer| transfer.deadline);
-        earliest(pending, watched)
+        earliest(self.transfer_status().map(|transfer| transfer.deadline), self.handover.deadline())
     }
 
     /// Runs the transfer timers. Must be called before the leader's tick reschedules the heartbeat.
     pub(crate) fn on_transfer_tick(&mut self) {
         let now = self.now;
-        if self.handover.watched.as_ref().is_some_and(|watched| now >= watched.deadline) {
+        if self.handover.deadline().is_some_and(|at| now >= at) {
             self.end_watched(Err(OperationFailure::Unknown(UnknownReason::LeadershipLost)));
         }
 
         let RoleState::Leader(leader) = &mut self.role else { return };
         let heartbeat_due = now >= leader.heartbeat_at;
-        let Some(transfer) = &mut leader.transfer else { return };
-        transfer.due |= heartbeat_due;
-
-        if now >= transfer.deadline {
-            // Treat a timeout after `TimeoutNow` as a refusal, because protocol version 0 has no
-            // refusal message.
-            let to = transfer.to;
-            let offered = transfer.ticket.is_none();
-            let announced = self.abort_transfer(OperationFailure::TimedOut);
-            self.note_failed_transfer(to);
-            if announced.is_some() || (offered && self.gives_up_on_lagging_target()) {
-                self.note_declined_transfer(to, offered);
-            } else {
-                // The target did not catch up and may never do so, for example if its disk hangs.
-                // Forget earlier refusals, because this target would otherwise always rank first.
-                self.forget_declined_transfers();
-            }
-            self.resume_leading(announced);
+        if !leader.transfers.on_tick(now, heartbeat_due) {
+            return;
         }
+        let Some(transfer) = self.abort_transfer(OperationFailure::TimedOut) else { return };
+
+        // Treat a timeout after `TimeoutNow` as a refusal, because protocol version 0 has no refusal
+        // message.
+        let offered = transfer.ticket.is_none();
+        self.note_failed_transfer(transfer.to);
+        if transfer.announced.is_some() || (offered && self.gives_up_on_lagging_target()) {
+            self.note_declined_transfer(transfer.to, offered);
+        } else {
+            // The target did not catch up and may never do so, for example if its disk hangs.
+            // Forget earlier refusals, because this target would otherwise always rank first.
+            self.forget_declined_transfers();
+        }
+        self.resume_leading(transfer);
     }
 
     /// Updates the transfer in progress when this node loses leadership or halts. After losing
@@ -160,16 +129,12 @@ impl Node {
     pub(crate) fn transfer_leadership_ends(&mut self) {
         let deadline = self.now.plus(self.effective_transfer_timeout());
         let transfer = match &mut self.role {
-            RoleState::Leader(leader) => leader.transfer.take(),
+            RoleState::Leader(leader) => leader.transfers.end(),
             _ => None,
         };
         let pending = transfer.and_then(|transfer| Some((transfer.ticket?, transfer.to)));
 
-        let reason = match *self.halted {
-            Some(HaltReason::Shutdown) => UnknownReason::Shutdown,
-            Some(_) => UnknownReason::Halted,
-            None => UnknownReason::LeadershipLost,
-        };
+        let reason = self.halted.map_or(UnknownReason::LeadershipLost, unknown_after);
         let unknown = Err(OperationFailure::Unknown(reason));
         if self.halted.is_some() || pending.is_some() {
             self.end_watched(unknown);
@@ -177,17 +142,17 @@ impl Node {
 
         let Some((ticket, to)) = pending else { return };
         if self.halted.is_some() {
-            self.end_operation(ticket, unknown);
+            self.requests.operations.end(ticket, unknown);
             return;
         }
-        self.handover.watched = Some(Box::new(WatchedTransfer { ticket, to, deadline }));
+        self.handover.watch(ticket, to, deadline);
     }
 
     /// Reports the result of this node's earlier transfer, if one is awaited, after it accepted an
     /// append from the new `leader`.
     pub(crate) fn on_new_leader_seen(&mut self, leader: NodeId) {
-        let Some(watched) = &self.handover.watched else { return };
-        let result = if watched.to == leader {
+        let Some(target) = self.handover.watched_target() else { return };
+        let result = if target == leader {
             let last = self.log.last();
             let term = self.hard.term;
             let before = self.log.last_at_or_below(last.index, Term(term.0.saturating_sub(1)));
@@ -199,9 +164,8 @@ impl Node {
     }
 
     fn end_watched(&mut self, result: Result<LogIndex, OperationFailure>) {
-        let Some(handover) = self.handover.allocated() else { return };
-        if let Some(watched) = handover.watched.take() {
-            self.end_operation(watched.ticket, result);
+        if let Some(ticket) = self.handover.allocated().and_then(Handover::end_watch) {
+            self.requests.operations.end(ticket, result);
         }
     }
 
@@ -209,7 +173,7 @@ impl Node {
     /// campaign for that transfer.
     pub(crate) fn settle_aborted_transfers(&mut self, from: NodeId, reply: &AppendReply) {
         let RoleState::Leader(leader) = &mut self.role else { return };
-        if leader.aborted_transfers.open.is_empty() {
+        if leader.aborted_transfers.is_empty() {
             return;
         }
 
@@ -220,12 +184,6 @@ impl Node {
 
     /// Returns the number of the latest aborted transfer of this term, which every append carries.
     pub(crate) fn void_transfers(&self) -> u64 {
-        match &self.role {
-            RoleState::Leader(leader) => match &leader.transfer {
-                Some(pending) => pending.number.saturating_sub(1),
-                None => leader.transfers,
-            },
-            _ => 0,
-        }
+        self.role.leader().map_or(0, |leader| leader.transfers.void_upto())
     }
 }

@@ -6,14 +6,11 @@
 //! log does not end at the announced position, the message is outdated or the transfer was aborted,
 //! and the target refuses.
 
-use alloc::boxed::Box;
-
 use crate::{
     error::Rejected,
-    message::{Message, TimeoutNow, TransferRefusal, TransferRefused},
+    message::{Message, TimeoutNow, TransferRefusal},
     node::Node,
     requests::leadership::TransferStatus,
-    role::transfer::Refusal,
     types::{NodeId, Role, Term},
 };
 
@@ -30,28 +27,23 @@ impl Node {
         }
 
         let transfer = request.transfer;
-        if let Some(refusal) =
-            self.handover.allocated().and_then(|handover| handover.refused.as_mut())
-            && refusal.answer.transfer == transfer
+        // An earlier refusal may have been lost. Repeat it, because a refusal is final.
+        if self.handover.allocated().is_some_and(|handover| handover.repeat_refusal(from, transfer))
         {
-            // The earlier refusal may have been lost. Repeat it, because a refusal is final.
-            refusal.to = Some(from);
             return Ok(());
         }
-        if transfer <= self.handover.void {
+        if self.handover.is_void(transfer) {
             return Err(Rejected::Stale);
         }
 
         if let Some(reason) = self.transfer_refusal(request) {
-            self.handover.void = transfer;
-            let answer = TransferRefused { transfer, reason };
-            self.handover.refused = Some(Box::new(Refusal { answer, to: Some(from) }));
+            self.handover.refuse(from, transfer, reason);
             return Ok(());
         }
 
         let leader_term = self.hard.term;
         self.become_candidate(Term::ZERO);
-        self.handover.authorised = Some(leader_term);
+        self.handover.on_authorised(leader_term);
         self.settle_candidacy();
         Ok(())
     }
@@ -71,8 +63,8 @@ impl Node {
 
     /// Records that the current leader has aborted its transfers up to number `upto`.
     pub(crate) fn on_void_transfer(&mut self, upto: u64) {
-        if upto > self.handover.void {
-            self.handover.void = upto;
+        if !self.handover.is_void(upto) {
+            self.handover.void_upto(upto);
         }
     }
 
