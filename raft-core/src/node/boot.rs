@@ -120,7 +120,6 @@ impl Node {
             halted: Lazy::default(),
             halt_reported: false,
             accepted: Accepted::default(),
-
             clock_back: false,
             handover: Lazy::default(),
         };

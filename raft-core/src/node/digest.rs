@@ -5,10 +5,10 @@
 //! fields in their own modules.
 
 use crate::{
-    base::digest::{Digest, Digested, digest_fields},
+    base::digest::{Digest, Digested},
     node::Node,
     options::Options,
-    peer::{Departure, Peer, Promise, Removal, supply::SnapshotSupply},
+    peer::{Peer, Removal, supply::SnapshotSupply},
     role::state::RoleState,
     storage::fetch::Fetch,
     types::{Instant, Role},
@@ -182,9 +182,6 @@ fn add_peer(digest: &mut Digest, peer: &Peer, is_leader: bool) {
         digest.add(&progress.sending);
     }
 }
-
-digest_fields!(Promise { ns, at });
-digest_fields!(Departure { index, decided_round, until, in_higher_term });
 
 impl Digested for SnapshotSupply {
     fn add_to(&self, digest: &mut Digest) {

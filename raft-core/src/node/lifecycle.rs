@@ -18,7 +18,7 @@ use crate::{
         validate::{is_from_candidate, is_from_leader},
     },
     output::Output,
-    peer::PendingReplies,
+    peer::replies::PendingReplies,
     requests::service::LifecycleError,
     storage::DisableReason,
     types::{ClusterId, Instant, Lifecycle, LogIndex, OperationTicket, RecoveryEpoch, Role},

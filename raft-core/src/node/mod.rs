@@ -29,7 +29,6 @@ pub(crate) mod settle;
 pub(crate) mod skip;
 pub(crate) mod snapshot;
 pub(crate) mod stall;
-
 pub(crate) mod status;
 pub(crate) mod timer;
 pub(crate) mod transfer;
@@ -119,7 +118,6 @@ pub struct Node {
     halt_reported: bool,
     /// Whether boot found that the disk had lost acknowledged data.
     quarantined: bool,
-
     capacity: Capacity,
     /// This node's role in the active configuration.
     own_seat: Seat,

@@ -181,8 +181,8 @@ impl Node {
 
         let Some(peer) = self.peer_mut(from) else { return };
         let other = if incarnation == peer.incarnation { Incarnation::NONE } else { incarnation };
-        if peer.replies.incarnation != other {
-            peer.replies.incarnation = other;
+        if peer.replies.requester() != other {
+            peer.replies.redirect_to(other);
             self.leave_fast_path();
         }
     }
@@ -213,8 +213,7 @@ impl Node {
 
         self.admit_non_member(envelope.from);
         if let Some(peer) = self.peer_mut(envelope.from) {
-            peer.replies.pre_vote = Some(INCARNATION_NOTICE);
-            peer.replies.incarnation = envelope.from_incarnation;
+            peer.replies.queue_incarnation_notice(INCARNATION_NOTICE, envelope.from_incarnation);
         }
         self.leave_fast_path();
     }
@@ -269,7 +268,7 @@ impl Node {
             _ if self.leader == Some(envelope.from) && envelope.term == self.hard.term => {
                 // If the leader is known only from a snapshot, it has not shown an incarnation yet.
                 let had_contact = self.contact.is_some_and(|(leader, _)| leader == envelope.from);
-                let reply_to = self.peer(envelope.from).map(|peer| peer.replies.incarnation);
+                let reply_to = self.peer(envelope.from).map(|peer| peer.replies.requester());
                 reply_to == Some(incarnation)
                     || (!had_contact && reply_to == Some(Incarnation::NONE))
             }
@@ -349,8 +348,7 @@ impl Node {
         match message {
             Message::RequestVote(_) if stale => {
                 if let Some(peer) = self.peer_mut(from) {
-                    // Queue a rejection, unless a grant is already waiting to be sent.
-                    peer.replies.vote = Some(peer.replies.vote == Some(true));
+                    peer.replies.queue_vote(false);
                 }
                 Ok(())
             }

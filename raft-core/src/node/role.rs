@@ -243,11 +243,8 @@ impl Node {
             notice: CommitNotice::default(),
             transfers: Transfers::new(self.first_offer_at()),
             aborted_transfers: AbortedTransfers::default(),
-
             clock: LeaderClock::start(self.last_stamp, self.now),
-
             configuration_since: self.now,
-
             elected_in_ns: self.now.since(self.role_since),
         })));
         self.leader = Some(self.hard.node);

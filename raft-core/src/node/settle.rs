@@ -9,7 +9,7 @@ use crate::{
     error::{HaltReason, ReadFailure, UnknownReason},
     node::Node,
     output::{Outcome, Output},
-    peer::{Peer, PendingReplies},
+    peer::{Peer, replies::PendingReplies},
     requests::proposal::DeferredRefusal,
     types::Role,
 };
@@ -178,6 +178,8 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
+    use alloc::boxed::Box;
+
     use super::*;
     use crate::{
         error::Rejected,

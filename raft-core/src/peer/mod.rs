@@ -1,9 +1,8 @@
 //! Per-peer state: pending replies, replication progress and responsiveness.
-//!
-//! A reply that has to wait, for example for a disk write, is stored as a small per-peer flag
-//! instead of a queued message, and is built when it can be sent. A term change clears these flags.
 
 pub(crate) mod progress;
+pub(crate) mod promise;
+pub(crate) mod replies;
 pub(crate) mod silence;
 pub(crate) mod supply;
 
@@ -13,71 +12,20 @@ use core::mem::take;
 use crate::{
     base::{
         cached::Cached,
+        digest::digest_fields,
         lazy::{Empty, Lazy},
         optional_instant::OptionalInstant,
     },
     membership::seat::Seat,
-    message::{Envelope, Message, PreVoteReply},
+    message::{Envelope, Message},
     peer::{
         progress::{Progress, ProgressState},
+        promise::Promise,
+        replies::PendingReplies,
         silence::Silence,
     },
     types::{Incarnation, Instant, LogIndex, NodeId},
 };
-
-/// The replies that are waiting to be sent to a peer in the current term.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct PendingReplies {
-    /// The pending vote reply: whether the vote is granted.
-    pub(crate) vote: Option<bool>,
-    pub(crate) pre_vote: Option<PreVoteReply>,
-    /// Whether the peer sent an append or a snapshot with an older term and needs a `StaleTerm`
-    /// reply.
-    pub(crate) stale_append: bool,
-    /// Whether the peer requested a vote although it is not in the committed configuration.
-    pub(crate) not_member: bool,
-    /// The heartbeat round of the peer's append that this node must answer with `NeedSnapshot`,
-    /// because it has no configuration yet.
-    pub(crate) need_snapshot: Option<u64>,
-    /// The incarnation that last sent a request as leader or candidate, if it differs from the one
-    /// on record, and otherwise 0.
-    pub(crate) incarnation: Incarnation,
-}
-
-impl Empty for PendingReplies {
-    const EMPTY: &'static Self = &Self {
-        vote: None,
-        pre_vote: None,
-        stale_append: false,
-        not_member: false,
-        need_snapshot: None,
-        incarnation: Incarnation::NONE,
-    };
-}
-
-/// A voter's promise to this leader not to help elect another node for some time. The leader's
-/// lease rests on these promises.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Promise {
-    /// How long the voter has promised not to elect another leader, in nanoseconds.
-    pub(crate) ns: u64,
-    /// The time from which the voter's promise not to elect another leader counts, or `None` if
-    /// there is no valid promise.
-    pub(crate) at: Option<Instant>,
-}
-
-impl Lazy<Promise> {
-    /// Invalidates the voter's promise not to elect another leader, by forgetting its start time.
-    pub(crate) fn forget(&mut self) {
-        if let Some(promise) = self.allocated() {
-            promise.at = None;
-        }
-    }
-}
-
-impl Empty for Promise {
-    const EMPTY: &'static Self = &Self { ns: 0, at: None };
-}
 
 /// Another node: a member, or a non-member that has sent a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -147,7 +95,7 @@ impl Peer {
     /// `floor`.
     #[cold]
     pub(crate) fn needs_no_append(&self, floor: LogIndex) -> bool {
-        let is_paused = self.silence.is_silent() && !self.silence.due;
+        let is_paused = self.silence.is_silent() && !self.silence.is_probe_due();
         self.needs_snapshot() || (is_paused && self.progress.next > floor)
     }
 
@@ -390,7 +338,7 @@ impl Peer {
     /// Returns the node id and incarnation to address `message` to. A reply goes to the incarnation
     /// that sent the request, and anything else to the one on record.
     pub(crate) fn address(&self, message: &Message) -> (NodeId, Incarnation) {
-        let requester = self.replies.incarnation;
+        let requester = self.replies.requester();
         let is_redirected = requester != Incarnation::NONE && message.is_answer();
         (self.id, if is_redirected { requester } else { self.addressed_incarnation() })
     }
@@ -398,21 +346,7 @@ impl Peer {
     /// Returns whether a vote request or a reply in [`PendingReplies`] is waiting to be sent to
     /// this peer.
     pub(crate) fn has_pending_messages(&self) -> bool {
-        // Destructure exhaustively, so that a new field cannot be overlooked here.
-        let PendingReplies {
-            vote,
-            pre_vote,
-            stale_append,
-            not_member,
-            need_snapshot,
-            incarnation: _,
-        } = &*self.replies;
-        self.request_due
-            || vote.is_some()
-            || pre_vote.is_some()
-            || *stale_append
-            || *not_member
-            || need_snapshot.is_some()
+        self.request_due || self.replies.any()
     }
 }
 
@@ -441,19 +375,52 @@ impl Empty for Removal {
 pub(crate) struct Departure {
     /// The index that the peer must reach: that of the configuration that removed it, or the commit
     /// index at which the leader resumed replicating to it.
-    pub(crate) index: LogIndex,
+    index: LogIndex,
     /// The latest round when the removal was committed. Acknowledging a later round shows that the
     /// peer has received that commit index.
-    pub(crate) decided_round: u64,
+    decided_round: u64,
     /// The time at which the leader stops sending regardless.
-    pub(crate) until: Instant,
+    until: Instant,
     /// Whether the peer is in a higher term, so that it takes only the commit index from an append.
-    pub(crate) in_higher_term: bool,
+    in_higher_term: bool,
 }
 
 impl Departure {
     /// The value of `decided_round` until the removal is committed.
-    pub(crate) const UNDECIDED: u64 = u64::MAX;
+    const UNDECIDED: u64 = u64::MAX;
+
+    /// Starts the departure of a peer that must reach `index`, and is sent entries until `until`.
+    pub(crate) const fn new(index: LogIndex, until: Instant) -> Self {
+        Self { index, decided_round: Self::UNDECIDED, until, in_higher_term: false }
+    }
+
+    /// Returns the index that the peer must reach.
+    pub(crate) const fn index(&self) -> LogIndex {
+        self.index
+    }
+
+    /// Returns when the leader stops sending regardless.
+    pub(crate) const fn deadline(&self) -> Instant {
+        self.until
+    }
+
+    /// Records that the commit index is `commit` during `round`, which may decide the removal.
+    pub(crate) fn on_commit(&mut self, commit: LogIndex, round: u64) {
+        if self.index <= commit {
+            self.decided_round = self.decided_round.min(round);
+        }
+    }
+
+    /// Returns whether a peer that has acknowledged `round` and the log up to `matched` has its removal
+    /// entry and knows that it is committed.
+    pub(crate) fn is_confirmed_by(&self, round: u64, matched: LogIndex) -> bool {
+        round > self.decided_round && matched >= self.index
+    }
+
+    /// Records that the peer is in a higher term than its leader.
+    pub(crate) const fn on_higher_term(&mut self) {
+        self.in_higher_term = true;
+    }
 }
 
 /// The form in which a peer is sent entries.
@@ -471,3 +438,5 @@ pub(crate) enum Content {
     /// witness is uncommitted here, but the peer may already know it to be committed.
     FullUptoStubs,
 }
+
+digest_fields!(Departure { index, decided_round, until, in_higher_term });

@@ -10,13 +10,13 @@ use crate::{base::digest::digest_fields, types::Instant};
 pub(crate) struct Silence {
     /// The start of the response timeout: the peer's last reply, or the first round after it had
     /// acknowledged all earlier ones.
-    pub(crate) since: Instant,
+    since: Instant,
     /// The number of heartbeats between probes, or 0 if the peer is responsive.
     distance: u16,
     /// The number of heartbeats until the next probe.
     left: u16,
     /// Whether a probe may be sent now.
-    pub(crate) due: bool,
+    due: bool,
 }
 
 impl Silence {
@@ -32,6 +32,25 @@ impl Silence {
     /// Returns whether the peer is considered unresponsive and is only probed.
     pub(crate) const fn is_silent(&self) -> bool {
         self.distance > 0
+    }
+
+    /// Restarts the response timeout at `now`, because the peer has acknowledged all earlier rounds.
+    pub(crate) const fn restart_timeout(&mut self, now: Instant) {
+        self.since = now;
+    }
+
+    /// Returns whether the response timeout has run for `timeout_ns` nanoseconds.
+    pub(crate) fn has_lasted(&self, now: Instant, timeout_ns: u64) -> bool {
+        now.since(self.since) >= timeout_ns
+    }
+
+    /// Makes a probe due without waiting for its turn.
+    pub(crate) const fn probe_now(&mut self) {
+        self.due = true;
+    }
+
+    pub(crate) const fn is_probe_due(&self) -> bool {
+        self.due
     }
 
     /// Returns whether a probe is due, and clears that flag.

@@ -6,5 +6,4 @@
 
 pub(crate) mod campaign;
 pub(crate) mod request;
-
 pub(crate) mod vote;

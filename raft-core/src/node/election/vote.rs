@@ -7,7 +7,7 @@
 use crate::{
     error::Rejected,
     input::Changed,
-    message::{Message, PreVote, PreVoteReply, RequestVote, VoteReply},
+    message::{Message, PreVote, PreVoteReply, RequestVote},
     node::Node,
     note::Note,
     role::state::RoleState,
@@ -124,7 +124,7 @@ impl Node {
         }
 
         if let Some(peer) = self.peer_mut(from) {
-            peer.replies.vote = Some(granted || peer.replies.vote == Some(true));
+            peer.replies.queue_vote(granted);
         }
         assert!(!granted || self.hard.vote == Some(from), "inv:one-vote-per-term");
         Ok(())
@@ -168,14 +168,12 @@ impl Node {
         let mut sent_grant = false;
         let term = self.hard.term;
         self.with_peers(|node, peer| {
-            let Some(granted) = peer.replies.vote else { return };
-            if granted && !(durable.term == term && durable.vote == Some(peer.id)) {
-                return;
+            let Some(pending) = peer.replies.allocated() else { return };
+            let is_durable = durable.term == term && durable.vote == Some(peer.id);
+            if let Some(reply) = pending.take_vote(is_durable) {
+                sent_grant |= reply.granted;
+                node.send(peer, Message::VoteReply(reply));
             }
-
-            peer.replies.vote = None;
-            sent_grant |= granted;
-            node.send(peer, Message::VoteReply(VoteReply { granted }));
         });
 
         if sent_grant && self.role() == Role::Follower {
@@ -209,11 +207,7 @@ impl Node {
         }
 
         if let Some(peer) = self.peer_mut(from) {
-            // Reply only to the newest round, because the sender would ignore a reply to an older
-            // one.
-            if peer.replies.pre_vote.is_none_or(|pending| pending.round <= request.round) {
-                peer.replies.pre_vote = Some(PreVoteReply { round: request.round, granted });
-            }
+            peer.replies.queue_pre_vote(PreVoteReply { round: request.round, granted });
         }
     }
 
@@ -223,7 +217,7 @@ impl Node {
         let is_leader = self.role() == Role::Leader;
         self.with_peers(|node, peer| {
             let Some(pending) = peer.replies.allocated() else { return };
-            if let Some(mut reply) = pending.pre_vote.take() {
+            if let Some(mut reply) = pending.take_pre_vote() {
                 reply.granted &= !is_leader;
                 node.send(peer, Message::PreVoteReply(reply));
             }

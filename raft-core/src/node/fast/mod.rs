@@ -60,7 +60,7 @@ impl Node {
             matches!(&self.role, RoleState::Leader(leader) if !leader.aborted_transfers.is_empty());
         // The fast path addresses every reply to the incarnation on record.
         let redirects_replies =
-            self.peers.iter().any(|peer| peer.replies.incarnation != Incarnation(0));
+            self.peers.iter().any(|peer| peer.replies.requester() != Incarnation(0));
 
         !has_aborted_transfer && !redirects_replies && self.is_settled()
     }

@@ -145,9 +145,8 @@ impl Node {
     fn may_commit_without_copies(&self, gate: LogIndex) -> bool {
         let timeout_ns = self.gate_timeout();
         let has_copy = |peer: &Peer| peer.counted_match() >= gate;
-        let is_down = |peer: &Peer| {
-            peer.silence.is_silent() && self.now.since(peer.silence.since) >= timeout_ns
-        };
+        let is_down =
+            |peer: &Peer| peer.silence.is_silent() && peer.silence.has_lasted(self.now, timeout_ns);
         let gets_no_copy = |peer: &Peer| {
             is_down(peer) || self.stores_nothing(peer) || self.snapshot_awaits_commit(peer)
         };

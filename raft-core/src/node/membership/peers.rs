@@ -74,7 +74,7 @@ impl Node {
                 listed != Incarnation::NONE && observed != Incarnation::NONE && listed != observed;
 
             if seat.is_member() && (!old_seat.is_member() || other_incarnation) {
-                let reply_to = peer.replies.incarnation;
+                let reply_to = peer.replies.requester();
                 let sender_incarnation =
                     if reply_to == Incarnation::NONE { observed } else { reply_to };
                 peer.reset_for_incarnation(listed, start());
@@ -83,7 +83,7 @@ impl Node {
                 {
                     // The leader's incarnation differs from the recorded one because it has a newer
                     // configuration. Keep responding to it.
-                    peer.replies.incarnation = sender_incarnation;
+                    peer.replies.redirect_to(sender_incarnation);
                 }
             } else if seat.is_member() && listed != Incarnation::NONE {
                 peer.incarnation = listed;
@@ -95,10 +95,10 @@ impl Node {
             }
             if old_seat.is_member() && !seat.is_member() {
                 peer.removal.departure = is_leader.then_some(departure);
-                peer.removal.notify_at = OptionalInstant::some(departure.until);
+                peer.removal.notify_at = OptionalInstant::some(departure.deadline());
             } else if let Some(at) = peer.removal.notify_at.get() {
                 // The interval between removal notices starts to grow again.
-                peer.removal.notify_at = OptionalInstant::some(at.min(departure.until));
+                peer.removal.notify_at = OptionalInstant::some(at.min(departure.deadline()));
             }
 
             if is_leader && seat.holds_data() && (other_incarnation || !old_seat.holds_data()) {

@@ -147,7 +147,7 @@ impl Node {
         }
 
         let departures =
-            self.peers.iter().filter_map(|peer| Some(peer.removal.departure?.until)).min();
+            self.peers.iter().filter_map(|peer| Some(peer.removal.departure?.deadline())).min();
         earliest(changes, departures)
     }
 
@@ -225,9 +225,8 @@ impl Node {
 
         let round = leader.rounds.latest();
         for peer in &mut self.peers {
-            let departure = peer.departure_mut();
-            if let Some(departure) = departure.filter(|departure| departure.index <= commit) {
-                departure.decided_round = departure.decided_round.min(round);
+            if let Some(departure) = peer.departure_mut() {
+                departure.on_commit(commit, round);
             }
         }
     }

@@ -31,12 +31,7 @@ impl Node {
     /// Creates the tracking state for a peer that the configuration at `index` removes.
     pub(crate) fn departure(&self, index: LogIndex) -> Departure {
         let timeout_ns = self.options.election_max_ns.saturating_mul(DEPARTURE_TIMEOUTS);
-        Departure {
-            index,
-            decided_round: Departure::UNDECIDED,
-            until: self.now.plus(timeout_ns),
-            in_higher_term: false,
-        }
+        Departure::new(index, self.now.plus(timeout_ns))
     }
 
     /// Returns whether only heartbeats would stop the campaigns of a voter that the newest configuration
@@ -55,12 +50,14 @@ impl Node {
 
         for peer in &mut self.peers {
             let Some(departure) = peer.removal.departure else { continue };
-            if self.now < departure.until {
+            if self.now < departure.deadline() {
                 continue;
             }
 
             match renewed {
-                Some(renewed) if departure.index == index => peer.removal.departure = Some(renewed),
+                Some(renewed) if departure.index() == index => {
+                    peer.removal.departure = Some(renewed)
+                }
                 _ => peer.end_departure(),
             }
         }
@@ -188,7 +185,6 @@ impl Node {
         appended: Option<LogIndex>,
     ) {
         let own_id = self.hard.node;
-
         if self.own_seat.is_member() && self.markers.history.newest().index > self.hard.removed {
             self.hard.change(&mut self.writes).removed = LogIndex::ZERO;
         }
@@ -256,7 +252,6 @@ impl Node {
         if self.own_membership.learn_removal() {
             // Persist the removal, so that the node does not act as a member after a restart.
             self.hard.change(&mut self.writes).removed = removal_index(notice.commit);
-
             self.changed(Changed::CONFIGURATION);
         }
         if matches!(self.role(), Role::Candidate | Role::PreCandidate) {
@@ -323,7 +318,7 @@ impl Node {
         }
 
         if let Some(peer) = self.peer_mut(from) {
-            peer.replies.not_member = true;
+            peer.replies.queue_not_member();
         }
 
         // This comes first, because another attempt to replicate forgets the need for a snapshot.
@@ -347,7 +342,7 @@ impl Node {
 
         let Some(peer) = self.peer_mut(from) else { return };
         if let Some(departure) = peer.departure_mut() {
-            departure.in_higher_term = true;
+            departure.on_higher_term();
             peer.progress.become_probe(last.index.next());
         }
     }
@@ -396,8 +391,8 @@ impl Node {
 
         // Once the peer has the log up to the commit index, it has truncated all uncommitted
         // entries of earlier leaders.
-        let departing =
-            Departure { decided_round: leader.rounds.latest(), ..self.departure(self.commit) };
+        let mut departing = self.departure(self.commit);
+        departing.on_commit(self.commit, leader.rounds.latest());
         let now = self.now;
         let last = self.log.last_index();
         if let Some(peer) = self.peer_mut(from).filter(|peer| !peer.is_replicated_to()) {
@@ -424,14 +419,10 @@ impl Node {
     }
 
     pub(crate) fn send_not_member(&mut self) {
-        if self.peers.iter().all(|peer| !peer.replies.not_member) {
-            return;
-        }
-
         let notice = self.removal_notice();
         self.with_peers(|node, peer| {
             let Some(pending) = peer.replies.allocated() else { return };
-            let is_due = core::mem::take(&mut pending.not_member);
+            let is_due = pending.take_not_member();
 
             // Check again, because a configuration committed since the request may have added the
             // peer back.

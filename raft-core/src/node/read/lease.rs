@@ -13,17 +13,6 @@ use crate::{
     types::{Instant, NodeId},
 };
 
-/// Returns how long the leader may rely on a vote promise of `promise_ns` nanoseconds:
-/// `promise_ns * (1 - e) / (1 + e)`, where `e` is `error_ppm` millionths. This assumes that the
-/// voter's clock runs fast and the leader's runs slow.
-pub(crate) fn lease_ns(promise_ns: u64, error_ppm: u32) -> u64 {
-    const MILLION: u128 = 1_000_000;
-    let error = u128::from(error_ppm);
-    let scaled = u128::from(promise_ns).saturating_mul(MILLION.saturating_sub(error));
-    let lease = scaled.checked_div(MILLION.saturating_add(error)).unwrap_or(0);
-    u64::try_from(lease).unwrap_or(0)
-}
-
 impl Node {
     /// Returns the time, on this node's clock, until which this leader may serve reads without
     /// contacting a quorum. The lease is evaluated at the time of the latest step, using the active
@@ -55,8 +44,7 @@ impl Node {
         // The leader supports its own lease without a time limit, because it votes for no other
         // node while it leads.
         let until = Instant(self.reached(u64::MAX, |peer| {
-            let lease = lease_ns(peer.promise.ns, self.options.clock_error_ppm);
-            peer.promise.at.map_or(0, |at| at.plus(lease).0)
+            peer.promise.lease_end(self.options.clock_error_ppm).map_or(0, |end| end.0)
         }));
         match until {
             Instant(0) => Err(NoLease::NotEarned),
@@ -78,13 +66,7 @@ impl Node {
 
         let Some(began) = leader.rounds.began(reply.round) else { return };
         let Some(peer) = self.peer_mut(from) else { return };
-        let old_expiry = peer.promise.at.map(|at| at.plus(peer.promise.ns));
-        // The peer's earlier and new promises not to vote are both valid, so keep the one that
-        // expires later.
-        if old_expiry.is_none_or(|old_expiry| began.plus(reply.promise_ns) >= old_expiry) {
-            peer.promise.at = Some(began);
-            peer.promise.ns = reply.promise_ns;
-        }
+        peer.promise.renew(began, reply.promise_ns);
     }
 
     /// Invalidates the lease after the clock went backwards, by discarding the peers' promises not
@@ -143,29 +125,5 @@ impl Node {
         }
 
         self.promise.state(promise, self.options.lease);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_lease_is_the_longest_that_clock_drift_allows() {
-        assert_eq!(lease_ns(150_000_000, 0), 150_000_000);
-        for promise in [0, 1, 2, 999, 150_000_000, 1 << 62] {
-            for ppm in [0, 1, 1_000, 50_000, 499_999] {
-                let lease = lease_ns(promise, ppm);
-                // The voter's promise expires after at least `promise / (1 + ρ)` of real time, and
-                // the leader's clock measures at least `1 - ρ` of that. In integer arithmetic:
-                let million = 1_000_000_u128;
-                let error = u128::from(ppm);
-                let bound = |ns: u64| {
-                    u128::from(ns) * (million + error) <= u128::from(promise) * (million - error)
-                };
-                assert!(bound(lease), "{promise} {ppm}: too long");
-                assert!(!bound(lease + 1), "{promise} {ppm}: too short");
-            }
-        }
     }
 }

@@ -6,16 +6,15 @@
 //! against the current leader, and never acknowledges or commits beyond it, however long its log
 //! is.
 
-use core::mem::take;
-
 use crate::{
     base::lazy::Lazy,
     error::{HaltReason, Rejected},
     input::Changed,
     log::{Entries, Extent, Run},
-    message::{AppendEntries, AppendReply, AppendResult, Message},
+    message::{AppendEntries, AppendReply, Message},
     node::{Node, replicate::log_end::LogEnd, validate::is_supported},
     note::Note,
+    peer::replies::PendingReplies,
     storage::DisableReason,
     types::{LogIndex, LogPosition, NodeId, Role},
 };
@@ -50,7 +49,7 @@ impl Node {
             self.become_follower(self.hard.term, Some(from));
             self.heard.on_reported(append.commit);
             if let Some(peer) = self.peer_mut(from) {
-                peer.replies.need_snapshot = Some(append.round);
+                peer.replies.queue_need_snapshot(append.round);
             }
             return Ok(());
         }
@@ -468,7 +467,7 @@ impl Node {
     /// term.
     pub(crate) fn queue_stale_reply(&mut self, from: NodeId) {
         if let Some(peer) = self.peer_mut(from) {
-            peer.replies.stale_append = true;
+            peer.replies.queue_stale_term();
         }
     }
 
@@ -476,18 +475,9 @@ impl Node {
     /// `NeedSnapshot` replies.
     pub(crate) fn send_stale_replies(&mut self) {
         self.with_peers(|node, peer| {
-            let Some(pending) = peer.replies.allocated() else { return };
-            let stale = take(&mut pending.stale_append);
-            let need_snapshot = pending.need_snapshot.take();
-
-            if stale {
-                let result = AppendResult::StaleTerm;
-                let reply = AppendReply { result, ..AppendReply::default() };
-                node.send(peer, Message::AppendReply(reply));
-            }
-            if let Some(round) = need_snapshot {
-                let result = AppendResult::NeedSnapshot;
-                let reply = AppendReply { round, result, ..AppendReply::default() };
+            while let Some(reply) =
+                peer.replies.allocated().and_then(PendingReplies::take_append_reply)
+            {
                 node.send(peer, Message::AppendReply(reply));
             }
         });

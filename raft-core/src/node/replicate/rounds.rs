@@ -49,7 +49,7 @@ impl Node {
         for peer in &mut self.peers {
             // A peer that has acknowledged all earlier rounds gets a fresh response timeout.
             if peer.progress.acked_round >= leader.rounds.latest() {
-                peer.silence.since = self.now;
+                peer.silence.restart_timeout(self.now);
             }
         }
 
@@ -70,8 +70,7 @@ impl Node {
         if round > peer.progress.acked_round {
             peer.progress.acked_round = round;
             if let Some(departure) = peer.removal.departure
-                && round > departure.decided_round
-                && peer.progress.matched >= departure.index
+                && departure.is_confirmed_by(round, peer.progress.matched)
             {
                 // The removed peer has its removal entry and knows that it is committed, so stop
                 // sending to it.
@@ -144,7 +143,7 @@ impl Node {
         let RoleState::Leader(leader) = &self.role else { return };
         for peer in self.peers.iter_mut().filter(|peer| peer.seat.is_member()) {
             let awaits_reply = peer.progress.acked_round < leader.rounds.latest();
-            if awaits_reply && now.since(peer.silence.since) >= timeout_ns {
+            if awaits_reply && peer.silence.has_lasted(now, timeout_ns) {
                 // Appends in flight may still arrive over a slow link, so resend nothing until the
                 // peer reports a gap.
                 peer.silence.mark_silent();
@@ -161,7 +160,7 @@ impl Node {
             && let Some(peer) = self.peer_mut(from)
             && peer.silence.is_silent()
         {
-            peer.silence.due = true;
+            peer.silence.probe_now();
             peer.progress.probing = false;
         }
     }

@@ -182,7 +182,7 @@ impl Node {
     fn send_heartbeats_to_departing(&mut self, round: u64) {
         self.with_peers(|node, peer| {
             let awaits_commit =
-                peer.removal.departure.is_some_and(|departure| departure.index > node.commit);
+                peer.removal.departure.is_some_and(|departure| departure.index() > node.commit);
             if awaits_commit && peer.needs_snapshot() && peer.progress.sent_round < round {
                 node.send_snapshot_heartbeat(peer, round);
             }
