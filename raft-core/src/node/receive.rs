@@ -79,7 +79,7 @@ impl Node {
     /// Records that the sender of `envelope` has another disk than the configuration names.
     fn on_replacement_heard(&mut self, envelope: &Envelope) {
         let RoleState::Leader(leader) = &self.role else { return };
-        let round = leader.round;
+        let round = leader.rounds.latest();
         let Some(peer) = self.peer_mut(envelope.from) else { return };
 
         peer.progress.supply.replaced_by = envelope.from_incarnation;
@@ -117,12 +117,8 @@ impl Node {
             return Err(rejected);
         }
 
-        if self.changes.unannounced && from_leader {
-            self.changes.unannounced = false;
+        if from_leader && self.own_membership.on_leader_message(addressed) {
             self.changed(Changed::LIFECYCLE);
-        }
-        if from_leader && self.changes.other_incarnation {
-            self.changes.addressed = addressed;
         }
 
         self.counters.received(kind);
@@ -185,8 +181,8 @@ impl Node {
 
         let Some(peer) = self.peer_mut(from) else { return };
         let other = if incarnation == peer.incarnation { Incarnation::NONE } else { incarnation };
-        if peer.replies.incarnation != other {
-            peer.replies.incarnation = other;
+        if peer.replies.requester() != other {
+            peer.replies.redirect_to(other);
             self.leave_fast_path();
         }
     }
@@ -207,8 +203,7 @@ impl Node {
     /// Tells the leader that a different incarnation now runs under this node id. The notice is an
     /// unsolicited pre-vote rejection, because a blank node can send that without a term or a log.
     fn report_own_incarnation(&mut self, envelope: &Envelope) {
-        if !self.changes.unannounced {
-            self.changes.unannounced = true;
+        if self.own_membership.on_message_for_old_disk() {
             self.changed(Changed::LIFECYCLE);
         }
 
@@ -218,8 +213,7 @@ impl Node {
 
         self.admit_non_member(envelope.from);
         if let Some(peer) = self.peer_mut(envelope.from) {
-            peer.replies.pre_vote = Some(INCARNATION_NOTICE);
-            peer.replies.incarnation = envelope.from_incarnation;
+            peer.replies.queue_incarnation_notice(INCARNATION_NOTICE, envelope.from_incarnation);
         }
         self.leave_fast_path();
     }
@@ -274,7 +268,7 @@ impl Node {
             _ if self.leader == Some(envelope.from) && envelope.term == self.hard.term => {
                 // If the leader is known only from a snapshot, it has not shown an incarnation yet.
                 let had_contact = self.contact.is_some_and(|(leader, _)| leader == envelope.from);
-                let reply_to = self.peer(envelope.from).map(|peer| peer.replies.incarnation);
+                let reply_to = self.peer(envelope.from).map(|peer| peer.replies.requester());
                 reply_to == Some(incarnation)
                     || (!had_contact && reply_to == Some(Incarnation::NONE))
             }
@@ -354,8 +348,7 @@ impl Node {
         match message {
             Message::RequestVote(_) if stale => {
                 if let Some(peer) = self.peer_mut(from) {
-                    // Queue a rejection, unless a grant is already waiting to be sent.
-                    peer.replies.vote = Some(peer.replies.vote == Some(true));
+                    peer.replies.queue_vote(false);
                 }
                 Ok(())
             }

@@ -11,7 +11,6 @@ use crate::{
     membership::seat::Seat,
     message::{AppendReply, AppendResult},
     node::Node,
-    output::{ConfigChanged, Output},
     peer::{Peer, progress::Progress, silence::Silence},
     role::state::RoleState,
     types::{Incarnation, LogIndex, NodeId, Role},
@@ -75,7 +74,7 @@ impl Node {
                 listed != Incarnation::NONE && observed != Incarnation::NONE && listed != observed;
 
             if seat.is_member() && (!old_seat.is_member() || other_incarnation) {
-                let reply_to = peer.replies.incarnation;
+                let reply_to = peer.replies.requester();
                 let sender_incarnation =
                     if reply_to == Incarnation::NONE { observed } else { reply_to };
                 peer.reset_for_incarnation(listed, start());
@@ -84,7 +83,7 @@ impl Node {
                 {
                     // The leader's incarnation differs from the recorded one because it has a newer
                     // configuration. Keep responding to it.
-                    peer.replies.incarnation = sender_incarnation;
+                    peer.replies.redirect_to(sender_incarnation);
                 }
             } else if seat.is_member() && listed != Incarnation::NONE {
                 peer.incarnation = listed;
@@ -96,10 +95,10 @@ impl Node {
             }
             if old_seat.is_member() && !seat.is_member() {
                 peer.removal.departure = is_leader.then_some(departure);
-                peer.removal.notify_at = OptionalInstant::some(departure.until);
+                peer.removal.notify_at = OptionalInstant::some(departure.deadline());
             } else if let Some(at) = peer.removal.notify_at.get() {
                 // The interval between removal notices starts to grow again.
-                peer.removal.notify_at = OptionalInstant::some(at.min(departure.until));
+                peer.removal.notify_at = OptionalInstant::some(at.min(departure.deadline()));
             }
 
             if is_leader && seat.holds_data() && (other_incarnation || !old_seat.holds_data()) {
@@ -147,7 +146,7 @@ impl Node {
     /// lead.
     fn last_ended_round(&self) -> Option<u64> {
         let RoleState::Leader(leader) = &self.role else { return None };
-        Some(leader.round.saturating_sub(1))
+        Some(leader.rounds.latest().saturating_sub(1))
     }
 
     /// Returns the incarnation that the configuration records for a peer, or with which the peer has
@@ -207,21 +206,5 @@ impl Node {
         self.evict_non_member(NON_MEMBERS_MAX.saturating_sub(1));
         let at = self.peers.partition_point(|other| other.id < from);
         self.peers.insert(at, Peer::new(from, Seat::default()));
-    }
-
-    /// Emits `ConfigChanged` if the active configuration, or whether it is committed, has changed
-    /// since the last report.
-    pub(crate) fn announce_configuration(&mut self) {
-        let newest = self.markers.history.newest();
-        let index = newest.index;
-        let committed = index <= self.commit;
-        if (index, committed) == self.markers.announced {
-            return;
-        }
-
-        let configuration = newest.configuration.clone();
-        let changed = ConfigChanged { configuration, index, committed };
-        self.markers.announced = (index, committed);
-        self.outbox.push_back(Output::ConfigChanged(alloc::boxed::Box::new(changed)));
     }
 }
