@@ -233,14 +233,14 @@ impl Handover {
     }
 
     /// Records that this node must ignore the transfers of this term up to `number`.
-    pub(crate) fn void_upto(&mut self, number: u64) {
+    pub(crate) fn mark_void_upto(&mut self, number: u64) {
         assert!(number > self.void, "a void transfer stays void");
         self.void = number;
     }
 
     /// Refuses the transfer `number`, which the leader `from` has requested, for good.
     pub(crate) fn refuse(&mut self, from: NodeId, number: u64, reason: TransferRefusal) {
-        self.void_upto(number);
+        self.mark_void_upto(number);
         let answer = TransferRefused { transfer: number, reason };
         self.refused = Some(Box::new(Refusal { answer, to: Some(from) }));
     }

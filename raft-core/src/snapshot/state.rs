@@ -239,7 +239,7 @@ impl Snapshots {
         self.unwanted.push(stage);
     }
 
-    /// Removes the storage ids of the unneeded snapshots, which the caller must have discarded.
+    /// Removes the storage ids of the unneeded snapshots, which the caller must discard.
     pub(crate) fn take_unwanted(&mut self) -> impl Iterator<Item = StageId> {
         self.unwanted.allocated().into_iter().flat_map(|unwanted| unwanted.drain(..))
     }

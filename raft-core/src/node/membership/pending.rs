@@ -125,6 +125,7 @@ impl Node {
         let Some(changes) = self.changes.allocated() else { return };
         let log = CommittedLog::new(&self.log, self.commit);
         self.requests.operations.end_each(changes.take_decided(&log, &self.markers.history));
+        self.changes.free_if_empty();
     }
 
     /// Ends the pending promotions that the accepted `action` contradicts, because the later request

@@ -203,9 +203,7 @@ impl Node {
             return Err(Rejected::Malformed);
         }
 
-        if taken.id.tag != self.writes.tag() {
-            return Err(Rejected::StaleSnapshot);
-        }
+        self.check_requested_since_boot(taken.id)?;
 
         let is_newest = self.snapshots.on_taken(taken)?;
         if is_newest {
@@ -217,9 +215,14 @@ impl Node {
     /// Handles the report that a snapshot could not be taken. The log is kept, and the snapshot is
     /// requested again after `snapshot_retry_ns`.
     pub(crate) fn on_snapshot_failed(&mut self, id: SnapshotId) -> Result<(), Rejected> {
+        self.check_requested_since_boot(id)?;
+        self.snapshots.on_take_failed(id.number, self.now.plus(self.options.snapshot_retry()))
+    }
+
+    fn check_requested_since_boot(&self, id: SnapshotId) -> Result<(), Rejected> {
         if id.tag != self.writes.tag() {
             return Err(Rejected::StaleSnapshot);
         }
-        self.snapshots.on_take_failed(id.number, self.now.plus(self.options.snapshot_retry()))
+        Ok(())
     }
 }

@@ -64,7 +64,7 @@ impl Node {
     /// Records that the current leader has aborted its transfers up to number `upto`.
     pub(crate) fn on_void_transfer(&mut self, upto: u64) {
         if !self.handover.is_void(upto) {
-            self.handover.void_upto(upto);
+            self.handover.mark_void_upto(upto);
         }
     }
 

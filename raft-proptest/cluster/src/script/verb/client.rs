@@ -29,7 +29,7 @@ pub(super) const VERBS: &[Verb] = &[
                 [deadline=DURATION]",
         about: "Requests one or more reads before the node is polled. A level, index or deadline \
                 selects `ReadWith`.",
-        read: read,
+        read,
     },
 ];
 

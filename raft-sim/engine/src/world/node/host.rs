@@ -242,7 +242,7 @@ impl Host {
 
     /// Returns whether the system promises that a leader can hand over to this node.
     pub(crate) fn can_take_over(&self) -> bool {
-        let Host { id, view, condition, excluded, .. } = self;
+        let Self { id, view, condition, excluded, .. } = self;
         let is_data_voter = view.voters.contains(id) && view.members.contains(id);
         let is_eligible = !excluded && !condition.unrepaired && !condition.passive;
 
