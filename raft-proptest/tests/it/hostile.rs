@@ -26,7 +26,7 @@ fn extra_divisor() -> u32 {
 }
 
 fn at_least(count: u64) -> u64 {
-    crate::at_least(count) / u64::from(extra_divisor())
+    crate::at_least(count).div_ceil(extra_divisor().into())
 }
 
 fn play(options: Options, boot: Boot, moves: &[Move]) -> Result<Rig, TestCaseError> {

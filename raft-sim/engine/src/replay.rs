@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn a_trace_replays_exactly_after_a_round_trip() {
-        for seed in 0..2 {
+        for seed in 0..5 {
             let (system, trace) = traced(seed);
             let trace = read_trace(write_trace(&trace).as_bytes()).unwrap();
 

@@ -38,7 +38,7 @@ fn first_violation(system: &System) -> Option<Rule> {
 #[test]
 fn the_correct_core_passes() {
     let [small, _] = example::systems();
-    for seed in 0..2 {
+    for seed in 0..8 {
         assert_passes(seed, &run(&small, seed));
     }
 }

@@ -408,3 +408,17 @@ fn no_message_carries_entries_towards_a_leader() {
     assert_eq!(rig.log(1), [1, 2, 2, 3, 3]);
     assert_eq!(rig.log(3), rig.log(1));
 }
+
+/// Tests a rule from §3.4 of the Raft thesis.
+#[test]
+fn a_follower_waits_for_its_timeout() {
+    let mut rig = Rig::new(3);
+    let due = rig.node(1).deadline().unwrap();
+    rig.advance_clock(due.since(rig.now) - 1);
+    rig.step(1, raft_core::Input::Tick).unwrap();
+    assert_eq!(rig.node(1).role(), Role::Follower);
+
+    rig.advance_clock(1);
+    rig.step(1, raft_core::Input::Tick).unwrap();
+    assert_eq!(rig.node(1).role(), Role::Candidate);
+}

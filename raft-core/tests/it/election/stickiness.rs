@@ -68,3 +68,21 @@ fn a_node_in_a_higher_term_rejoins_the_group() {
     assert_eq!(rig.leader_ids().len(), 1);
     assert!(rig.ids().iter().all(|id| rig.election_state(*id).term >= 6));
 }
+
+/// Tests a rule from §4.2.3 of the Raft thesis.
+#[test]
+fn a_voter_ignores_vote_requests_after_recent_leader_contact() {
+    let mut rig = Rig::with(3, Options::default());
+    rig.forge(2, 1, 1, append((0, 0), &[], 0, 1)).unwrap();
+    rig.lose_all();
+
+    rig.advance_clock(rig.options.election_min_ns - 1);
+    assert_eq!(rig.forge(3, 1, 10, request_vote(0, 0)), Err(Rejected::LeaderAlive));
+    assert_eq!(rig.election_state(1).term, 1);
+    assert_eq!(rig.net.len(), 0);
+
+    rig.advance_clock(1);
+    rig.forge(3, 1, 10, request_vote(0, 0)).unwrap();
+    assert_eq!(rig.election_state(1), follower_in_term(10).voted_for(3));
+    assert_eq!(rig.only_reply(1), vote(true));
+}

@@ -351,3 +351,26 @@ fn the_digest_does_not_depend_on_the_origin_of_the_clock() {
     };
     assert_eq!(digests_after(0), digests_after(7_000 * MS));
 }
+
+#[test]
+fn the_bytes_being_applied_are_bounded_across_batches() {
+    // Regression test: the limit was applied to each apply batch instead of to all batches in
+    // flight.
+    let options = with(|o| {
+        o.pre_vote = false;
+        o.apply_inflight_bytes_max = 10;
+    });
+    let mut rig = Rig::with(1, options);
+    rig.expire(1);
+    rig.at(1).slow_apply = true;
+
+    for _ in 0..9 {
+        rig.propose(1, "four");
+    }
+    assert_eq!(rig.applied(1).last(), Some(&(4, Some(4))), "12 bytes: the third reached the limit");
+
+    rig.step(1, Input::Applied(LogIndex(3))).unwrap();
+    assert_eq!(rig.applied(1).last(), Some(&(6, Some(6))));
+    rig.step(1, Input::Applied(LogIndex(6))).unwrap();
+    assert_eq!(rig.applied(1).last(), Some(&(9, Some(9))));
+}

@@ -244,3 +244,49 @@ fn a_reordered_window_is_sent_again_once_not_once_for_each_refusal() {
     rig.run(120 * MS);
     assert_eq!(rig.log(2), rig.log(1), "the heartbeats find what is still missing");
 }
+
+/// Tests a rule from §3.8 of the Raft thesis. The scenario comes from other Raft implementations:
+/// dragonboat #201, hiqlite #361, YugabyteDB #23453.
+#[test]
+fn an_entry_counts_towards_a_commit_only_where_it_is_durable() {
+    // The leader counts its own copy of an entry only once that copy is durable.
+    let mut rig = led();
+    for id in [1, 3] {
+        rig.at(id).slow_disk = true;
+    }
+    rig.crash(2, 0);
+
+    rig.propose(1, "x");
+    rig.deliver_all();
+    rig.ack(3);
+    rig.deliver_all();
+    assert_eq!(rig.commit(1), 1, "one durable copy of three");
+
+    rig.ack(1);
+    assert_eq!(rig.commit(1), 2);
+}
+
+/// Tests a rule from §10.2.2 of the Raft thesis.
+#[test]
+fn appends_are_pipelined_up_to_the_window() {
+    let options = with(|o| {
+        o.append_entries_max = 2;
+        o.inflight_messages_max = 3;
+    });
+    let mut rig = Rig::with(3, options);
+    rig.elect(1);
+    for _ in 0..10 {
+        rig.step_only(1, Input::Propose("x".into())).unwrap();
+    }
+    rig.drain(1);
+
+    let firsts = |rig: &mut Rig| -> Vec<u64> {
+        let sent = rig.take(|e| e.to.0 == 2 && is_append(e));
+        sent.iter().map(|e| as_append(&e.message).entries.first().unwrap().0).collect()
+    };
+    assert_eq!(firsts(&mut rig), [2, 4, 6]);
+    assert_eq!(rig.node(1).peers().next().unwrap().inflight, 3);
+
+    rig.forge(2, 1, 1, matched(5, 0)).unwrap();
+    assert_eq!(firsts(&mut rig), [8, 10], "two answered, two more");
+}

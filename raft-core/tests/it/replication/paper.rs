@@ -3,7 +3,7 @@
 //! A log is written as the list of its entries' terms. The thesis is Ongaro, *Consensus: Bridging
 //! Theory and Practice* (2014).
 
-use raft_core::{AppendResult, Message, Rejected};
+use raft_core::{AppendResult, Input, LogIndex, Message, Rejected, Role};
 
 use crate::rig::*;
 
@@ -137,4 +137,89 @@ fn a_log_with_falling_terms_is_refused() {
 
     rig.at(1).disk.hard.term.0 = 2;
     assert!(rig.try_restart(1).is_err(), "no entry is of a later term than the disk's");
+}
+
+/// Tests a rule from §3.5 of the Raft thesis.
+#[test]
+fn a_follower_acknowledges_only_verified_entries() {
+    // The follower does not acknowledge entries beyond those that the leader sent.
+    let mut rig = Rig::new(3);
+    rig.boot_with_log(1, 3, None, &[1, 1, 1, 2, 2, 2]);
+    rig.forge(2, 1, 3, append((1, 1), &[1], 0, 1)).unwrap();
+    assert_eq!(rig.only_reply(1), matched(2, 1));
+}
+
+/// Tests a rule from §3.5 of the Raft thesis.
+#[test]
+fn applies_are_contiguous_and_windowed() {
+    let options = with(|o| {
+        o.pre_vote = false;
+        o.apply_inflight_entries_max = 3;
+    });
+    let mut rig = Rig::with(1, options);
+    rig.expire(1);
+    rig.at(1).slow_apply = true;
+    for _ in 0..7 {
+        rig.propose(1, "x");
+    }
+
+    for (done, emitted) in [(2, 5), (2, 5), (3, 6), (6, 8)] {
+        let _ = rig.step(1, Input::Applied(LogIndex(done)));
+        let indexes: Vec<u64> = rig.applied(1).iter().map(|(index, _)| *index).collect();
+        let want: Vec<u64> = (1..=emitted).collect();
+        assert_eq!(indexes, want, "applied {done}");
+    }
+    assert_eq!(rig.step(1, Input::Applied(LogIndex(9))), Err(Rejected::AppliedTooFar));
+}
+
+/// Builds the state of thesis Fig. 3.7 (c): S1 leads term 4, and the entry of term 2 is on a
+/// majority.
+fn figure_3_7_c() -> Rig {
+    let mut rig = Rig::new(5);
+    rig.boot_with_log(1, 3, None, &[1, 2]);
+    rig.boot_with_log(2, 3, None, &[1, 2]);
+    for id in [3, 4] {
+        rig.boot_with_log(id, 3, None, &[1]);
+    }
+    rig.boot_with_log(5, 3, None, &[1, 3]);
+
+    rig.expire(1);
+    rig.deliver(is_request);
+    rig.deliver(|e| e.to.0 == 1 && [2, 3, 4].contains(&e.from.0));
+    assert_eq!(rig.election_state(1), leader_in_term(4).voted_for(1));
+
+    rig.lose_all();
+    rig.forge(2, 1, 4, matched(2, 1)).unwrap();
+    rig.forge(3, 1, 4, refused(2, (1, 1), 1)).unwrap();
+    rig.lose_all();
+
+    // S3 receives the entry of term 2, but not the entry of term 4.
+    rig.forge(1, 3, 4, append((1, 1), &[2], 0, 1)).unwrap();
+    rig.deliver(|e| e.from.0 == 3);
+    rig.lose_all();
+    assert_eq!(rig.log(1), [1, 2, 4]);
+    assert_eq!(rig.log(3), [1, 2]);
+    assert_eq!(rig.progress(1, 3).matched, 2);
+    rig
+}
+
+/// Tests a rule from §3.6.2 of the Raft thesis.
+#[test]
+fn an_old_entry_on_a_majority_may_be_overwritten() {
+    let mut rig = figure_3_7_c();
+    rig.crash(1, 0);
+    while rig.node(5).role() != Role::Leader {
+        rig.expire(5);
+        rig.deliver_among(&[2, 3, 4, 5]);
+    }
+
+    for id in [2, 3, 4] {
+        assert_eq!(rig.log(id), rig.log(5));
+    }
+    assert_eq!(rig.log(5)[..2], [1, 3]);
+
+    rig.restart(1);
+    rig.run(200 * MS);
+    assert_eq!(rig.log(1), rig.log(5));
+    assert_eq!(rig.commit(1), rig.commit(5));
 }

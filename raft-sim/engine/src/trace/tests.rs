@@ -290,7 +290,7 @@ fn a_materialised_schedule_replays_to_the_same_digest() {
 
 #[test]
 fn a_recorded_run_is_read_back_and_replays() {
-    for seed in 2..4 {
+    for seed in 0..4 {
         let generated = swarm::schedule(swarm::plan("smoke", seed).unwrap(), seed, "naive");
         let options = RunOptions { trace: true, ..RunOptions::default() };
         let outcome = naive().run(&generated, &options);
