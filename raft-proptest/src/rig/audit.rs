@@ -189,17 +189,8 @@ pub(super) fn nothing_changed(
 /// Returns the text of each field in the `Debug` output of a node, except the fields that a rejected
 /// input may change.
 fn without_bookkeeping(printed: &str) -> Result<BTreeMap<&str, &str>, String> {
-    const BOOKKEEPING: [&str; 9] = [
-        "accepted",
-        "rejections",
-        "clock_regressions",
-        "clock_back",
-        "notes",
-        "unsettled",
-        "fast",
-        "due",
-        "spare",
-    ];
+    const BOOKKEEPING: [&str; 7] =
+        ["accepted", "clock_back", "diagnostics", "unsettled", "fast", "due", "spare"];
 
     let mut fields = top_level_fields(printed);
     for name in BOOKKEEPING {

@@ -393,6 +393,8 @@ fn a_lost_former_member_keeps_its_group_only_while_the_members_are_in_doubt() {
 fn the_catalogue_becomes_complete_without_a_host_that_is_being_repaired() {
     let mut log = Log::upgraded();
     log.change(1, adopt(10, 5));
+    log.change(2, adopt(0, 0));
+    assert!(!log.catalogue.is_complete());
 
     log.hosts.pop(); // The repair removes the host for a moment.
     log.report(9, &[1, 2]);
