@@ -1,4 +1,6 @@
 //! Runs real servers and clients in virtual time, for the tests of this crate.
+//!
+//! Without the feature `virtual-time`, every thread is in real time.
 
 use std::{
     cell::{Cell, RefCell},
@@ -35,6 +37,7 @@ pub struct VirtualTime {
 impl VirtualTime {
     /// Puts the current thread into the time of `runtime`, which must be single-threaded and paused.
     /// The wall clock of its servers starts at `since_1970`.
+    #[cfg(feature = "virtual-time")]
     #[must_use]
     pub fn enter(runtime: Runtime, since_1970: Duration) -> Arc<Self> {
         let start = now_in(&runtime);
@@ -46,6 +49,9 @@ impl VirtualTime {
     /// Returns the virtual time of the current thread, or `None` if the thread is in real time.
     #[must_use]
     pub fn current() -> Option<Arc<Self>> {
+        if !cfg!(feature = "virtual-time") {
+            return None;
+        }
         // The variable no longer exists if the destructor of another one makes a call.
         CURRENT.try_with(|current| current.borrow().upgrade()).ok().flatten()
     }
