@@ -8,7 +8,6 @@
 //! | [`BlockingClient`] | A session client for a single caller, which blocks until each answer arrives. |
 //! | [`RequestHandler`] | The server's request handler, which matches a replica's results to the waiting callers. |
 //! | [`Peers`] | A client's view of the servers, which selects the one to try next. |
-//! | [`GroupCreator`] | A coordinator for tools that create a group across several servers. |
 //!
 //! A client outputs each request together with a [`Tag`], and the server returns that tag with its
 //! [`Answer`]. The transport may lose, delay or duplicate messages, with one exception: it must not
@@ -17,7 +16,6 @@
 mod answer;
 mod blocking;
 mod call;
-mod create;
 mod handler;
 mod peers;
 pub mod protocol;
@@ -30,7 +28,6 @@ mod writes;
 pub use answer::{Answer, Never, Request};
 pub use blocking::{BlockingClient, NoAnswer, Wires};
 pub use call::{CallId, Failure, Repeat, Tag};
-pub use create::{CreateStep, Created, Found, GroupCreator};
 pub use handler::RequestHandler;
 pub use peers::{NoPeers, Peers, Target, Trouble};
 pub use session::SessionClient;

@@ -211,7 +211,6 @@ mod codec {
     /// The size of a frame header: one byte for the kind and four for the length.
     const HEADER_BYTES: usize = 5;
     // The kinds that need special handling. Each is the position of a variant in `Frame`.
-    const HELLO: u8 = 0;
     const RAFT: u8 = 2;
     const CHUNK: u8 = 3;
     /// The nesting limit of a frame: that of a cached reply, plus the enums that enclose the reply.
@@ -307,10 +306,6 @@ mod codec {
                     // encoding that `encode` started from.
                     if let Some(first) = frame.first_mut() {
                         *first = kind;
-                    }
-                    if kind == HELLO {
-                        // Append defaults for the fields that older releases omit.
-                        frame.extend_from_slice(&[0, 0]);
                     }
                     let decoded = nesting::take_from_bytes(&frame, DEPTH_MAX);
                     let (decoded, _newer_fields) = decoded.map_err(|_| Garbage::Meaningless)?;

@@ -37,13 +37,6 @@ pub enum Access {
 }
 
 impl Access {
-    /// Returns whether the holder may change the membership, the leader and the settings, and may
-    /// take backups.
-    #[must_use]
-    pub const fn may_administer(self) -> bool {
-        matches!(self, Self::Full | Self::Member { .. })
-    }
-
     /// Returns the reason why the holder may not use the cluster at all, with the next step.
     #[must_use]
     pub fn rejection(self) -> Option<String> {

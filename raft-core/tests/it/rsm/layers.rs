@@ -2,7 +2,7 @@
 
 use raft_core::{
     Instant, LogIndex, NodeId, Options, ReadLevel, ReadRequest, Term,
-    client::{Answer, CreateStep, Created, Found, GroupCreator, SessionAction},
+    client::{Answer, SessionAction},
     rsm::{
         Cause, Fired, Plain, Response, SessionId, Write,
         machines::{Change, Expect, Kv, KvAnswer, KvCommand, KvQuery, KvReply},
@@ -226,32 +226,4 @@ fn a_node_that_vanishes_while_it_joins_does_not_stop_a_group_of_one() {
         world.assert_equal();
     }
     assert!((3..1_000).contains(&tried), "{tried}");
-}
-
-#[test]
-fn a_failed_group_creation_lists_the_nodes_that_it_could_not_clean_up() {
-    let mut creator = GroupCreator::new((1..=3).map(NodeId), 7);
-    let mut removed = Vec::new();
-    while let Some((node, step)) = creator.poll() {
-        match step {
-            CreateStep::Look => creator.found(Ok(Found::Nothing)),
-            CreateStep::Start if node == NodeId(3) => creator.done(Err("no disk")),
-            CreateStep::Remove => {
-                removed.push(node);
-                creator.done(if node == NodeId(2) { Err("silent") } else { Ok(()) });
-            }
-            _ => creator.done(Ok(())),
-        }
-    }
-
-    assert_eq!(removed.len(), 3);
-    let node = NodeId(3);
-    let left = vec![NodeId(2)];
-    assert_eq!(creator.created(), Some(&Created::NotStarted { node, error: "no disk", left }));
-}
-
-#[test]
-fn a_group_without_nodes_is_not_created() {
-    let without_nodes = GroupCreator::<()>::new([], 7);
-    assert_eq!(without_nodes.created(), Some(&Created::NotBegun(Vec::new())));
 }

@@ -7,7 +7,6 @@ pub(crate) mod client_guarantees;
 pub(crate) mod clients;
 pub(crate) mod decoding;
 pub(crate) mod encodings;
-pub(crate) mod group_creator;
 pub(crate) mod layers;
 pub(crate) mod log;
 pub(crate) mod machines;

@@ -18,12 +18,6 @@ macro_rules! names {
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $name),+ }
             }
-
-            /// Returns the variant called `name`, or `None` if there is none.
-            #[must_use]
-            pub fn from_name(name: &str) -> Option<Self> {
-                Self::ALL.iter().copied().find(|known| known.name() == name)
-            }
         }
 
         impl fmt::Display for $type {
