@@ -2,8 +2,8 @@
 //! correct variant and in a variant with a bug.
 //!
 //! ```sh
-//! cargo run --example own_raft -- fuzz --system small --runs 1000
-//! cargo run --example own_raft -- fuzz --system small-careless --runs 1000
+//! cargo run --release --example own_raft -- fuzz --system small --runs 1000
+//! cargo run --release --example own_raft -- fuzz --system small-careless --runs 1000
 //! ```
 
 use raft_sim::{host::*, system::System};
