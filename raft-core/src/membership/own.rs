@@ -1,4 +1,4 @@
-//! What a node knows about its own membership, beyond the configurations in its log.
+//! The facts about a node's own membership that the configurations in its log do not show.
 
 use crate::{membership::configuration::Configuration, storage::HardState, types::LogIndex};
 

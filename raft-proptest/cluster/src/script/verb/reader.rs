@@ -13,7 +13,7 @@ const TERM_MAX: u64 = u32::MAX as u64;
 /// The longest time that one command can let pass in the simulator, which is a day.
 const NANOS_MAX: u64 = 86_400_000_000_000;
 
-/// What a command needs of its runner.
+/// The abilities that a runner must have in order to perform a command.
 #[derive(Clone, Debug, Default)]
 pub(in crate::script) struct Needs {
     /// The part of the command that only the test runner performs.
