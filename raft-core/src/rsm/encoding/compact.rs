@@ -29,6 +29,24 @@ pub(super) fn write(
     postcard::serialize_with_flavor(&value, Output(out)).map_err(|_| FormatError::Unsupported)
 }
 
+/// Returns the value of `item`, which must be a `u8`. Generic code can get it only through a serializer.
+#[inline]
+pub(super) fn byte_of(item: &impl Serialize) -> u8 {
+    struct LastByte(u8);
+
+    impl Sink for LastByte {
+        #[inline]
+        fn put(&mut self, bytes: &[u8]) {
+            self.0 = bytes.last().copied().unwrap_or(self.0);
+        }
+    }
+
+    let mut last = LastByte(0);
+    let written = postcard::serialize_with_flavor(item, Output(&mut last));
+    debug_assert!(written.is_ok(), "postcard writes a `u8` as itself");
+    last.0
+}
+
 struct Output<'a, S>(&'a mut S);
 
 impl<S: Sink> Flavor for Output<'_, S> {

@@ -64,6 +64,12 @@ impl<'a> Matcher<'a> {
         Self { expected, differing: None }
     }
 
+    #[cold]
+    fn put_differing(&mut self, bytes: &[u8]) {
+        self.differing = Some(add_bytes(self.differing.unwrap_or_default(), bytes));
+    }
+
+    #[inline]
     pub(super) fn has_matched(&self) -> bool {
         self.differing.unwrap_or_default() == add_bytes(0, self.expected)
     }
@@ -77,7 +83,7 @@ impl Sink for Matcher<'_> {
         {
             self.expected = rest;
         } else {
-            self.differing = Some(add_bytes(self.differing.unwrap_or_default(), bytes));
+            self.put_differing(bytes);
         }
     }
 }

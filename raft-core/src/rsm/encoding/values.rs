@@ -141,15 +141,18 @@ impl Syntax {
         self,
         bytes: &[u8],
     ) -> Result<(), FormatError> {
-        let command: T = if self == Self::PrefixedCbor {
-            // A replica of release 0.2.0 would stop at a command that only later releases can read.
+        let command: T = if self == Self::Postcard {
+            self.read(Role::Request, bytes)?
+        } else {
             let decoded = cbor::read(bytes, Role::Request)?;
-            if decoded.needs_newer_reader {
+            // A replica of release 0.2.0 would stop at a command that only later releases can read.
+            if self == Self::PrefixedCbor && decoded.needs_newer_reader {
                 return Err(FormatError::Unreadable);
             }
+            if decoded.is_written_back {
+                return Ok(());
+            }
             decoded.value
-        } else {
-            self.read(Role::Request, bytes)?
         };
         if self.check_writes_as(Role::Request, &command, bytes).is_ok() {
             return Ok(());

@@ -25,7 +25,9 @@ const TOO_DEEP: &str = "the value is nested too deeply";
 
 /// Returns whether `T` is a set. Serde's data model has no sets, so only the name of the type tells.
 pub(super) fn is_set<T>() -> bool {
-    core::any::type_name::<T>().split('<').next().is_some_and(|path| path.ends_with("Set"))
+    // Unlike the search of a `str`, this loop can be evaluated by the compiler.
+    let name = core::any::type_name::<T>().as_bytes();
+    name.split(|byte| *byte == b'<').next().is_some_and(|path| path.ends_with(b"Set"))
 }
 
 /// Observes the reading of a value.

@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Debug,
     num::NonZeroU32,
+    sync::atomic::{AtomicU32, Ordering::Relaxed},
     time::Duration,
 };
 
@@ -179,6 +180,56 @@ fn old_code_rejects_a_blank_field_whose_default_is_not_blank() {
     assert!(!accepts::<Transfer, _>(&both));
     assert!(!accepts::<Vec<Transfer>, _>(&vec![Flagged { from: 1, to: 2, is_final: false }]));
     assert!(!accepts::<Tagged, _>(&TaggedFlagged::Transfer { from: 1, to: 2, is_final: false }));
+}
+
+#[test]
+fn an_earlier_request_does_not_hide_a_blank_field_whose_default_is_not_blank() {
+    const fn yes() -> bool {
+        true
+    }
+    types! {
+        #[serde(tag = "op")]
+        enum Old { Pay { to: u32 }, Refund { to: u32 } }
+        #[serde(tag = "op")]
+        enum New {
+            Pay { to: u32, #[serde(default)] is_final: bool },
+            Refund { to: u32, #[serde(default = "yes")] is_final: bool },
+        }
+        struct Flagged { from: u32, to: u32, #[serde(default = "yes")] is_final: bool }
+    }
+
+    // Each pair differs only in the variant, in the field that is blank, or in the type.
+    assert!(accepts::<Old, _>(&New::Pay { to: 1, is_final: false }));
+    assert!(!accepts::<Old, _>(&New::Refund { to: 1, is_final: false }));
+
+    assert!(accepts::<Flagged, _>(&Flagged { from: 0, to: 2, is_final: true }));
+    assert!(!accepts::<Transfer, _>(&Flagged { from: 0, to: 2, is_final: false }));
+
+    {
+        types! { struct Same { from: u32, to: u32, #[serde(default)] is_final: bool } }
+        assert!(accepts::<Transfer, _>(&Same { from: 1, to: 2, is_final: false }));
+    }
+    {
+        types! { struct Same { from: u32, to: u32, #[serde(default = "yes")] is_final: bool } }
+        assert!(!accepts::<Transfer, _>(&Same { from: 1, to: 2, is_final: false }));
+    }
+}
+
+#[test]
+fn the_defaults_of_a_request_are_not_tried_again_for_other_data() {
+    static TRIALS: AtomicU32 = AtomicU32::new(0);
+    fn counted() -> u32 {
+        TRIALS.fetch_add(1, Relaxed);
+        0
+    }
+    types! { struct Counted { amount: u32, #[serde(default = "counted")] fee: u32 } }
+
+    for amount in 1..=1_000 {
+        let request = Counted { amount, fee: 0 };
+        Syntax::Cbor.write_request(Role::Request, &request, &mut Vec::new()).unwrap();
+    }
+    // Another test may evict the result.
+    assert!((1..100).contains(&TRIALS.load(Relaxed)), "{TRIALS:?} trials");
 }
 
 #[test]

@@ -5,6 +5,9 @@
 //! Only the writer knows the default, so it lists such fields in front of the request.
 //!
 //! Likewise, only the writer can notice that a field which it has omitted would be read as another value.
+//!
+//! Both checks are *trials* that decode the request. Defaults belong to types, so the trials of an
+//! [outline](super::outline) are not repeated once they have found nothing.
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
@@ -16,6 +19,7 @@ use super::{
     added_fields::has_added_field,
     census::Census,
     item::Tokens,
+    outline::Outline,
     writer::{Fields, Writer},
 };
 use crate::rsm::{FormatError, nesting::COMMAND_DEPTH_MAX};
@@ -24,41 +28,55 @@ use crate::rsm::{FormatError, nesting::COMMAND_DEPTH_MAX};
 const REQUIRED: [u8; 4] = [0xd9, 0xd3, 0x50, 0x82];
 
 /// Appends `value` to `out`, with the list of its significant blank fields if it has any.
+#[inline]
 pub(in crate::rsm::encoding) fn write_request<T: Serialize + DeserializeOwned>(
     form: Form,
     value: &T,
     out: &mut Vec<u8>,
     levels: u32,
 ) -> Result<(), FormatError> {
-    out.extend_from_slice(form.prefix());
+    form.put_prefix(out);
     let start = out.len();
 
-    let mut blank = Blank::default();
-    let mut writer = Writer::new(form, out, levels).observed_by(&mut blank);
+    let mut writer = Writer::new(form, out, levels);
     writer.write(value)?;
     let may_have_omitted = writer.may_have_omitted();
+    if !may_have_omitted && !writer.has_blank_field() {
+        return Ok(());
+    }
+
+    let outline = writer.outline().map(|outline| qualify::<T>(outline, form));
+    if outline.is_some_and(Outline::is_harmless) {
+        return Ok(());
+    }
 
     // The trials run on the caller's stack, which may be small.
     let item = out.get(start..).unwrap_or_default();
     let source = Source { form, item, levels: levels.min(COMMAND_DEPTH_MAX) };
-    let trials = Trials { value, source };
-    if may_have_omitted && trials.copy_has_more_fields() {
-        return Err(FormatError::Unreadable);
-    }
-
-    let mut significant = Vec::new();
-    trials.find_significant(&Vec::from_iter(blank.0), &mut significant);
-    if !significant.is_empty() {
-        let mut list = REQUIRED.to_vec();
-        Writer::new(form, &mut list, levels).write(&significant)?;
+    let list = Trials { value, source }.run(may_have_omitted, outline)?;
+    if !list.is_empty() {
         out.splice(start..start, list);
     }
     Ok(())
 }
 
+/// Adds what else the trials depend on.
+#[inline]
+fn qualify<T: Serialize + DeserializeOwned>(mut outline: Outline, form: Form) -> Outline {
+    // `TypeId` needs `'static`, and the names of types are not unique. Two types share the address of
+    // a function only if it does the same for both.
+    outline.add((Trials::<T>::run as *const ()).addr());
+    outline.add(form as usize);
+    outline
+}
+
 /// Splits a request without its prefix into the fields that its reader must know, and its value.
+#[inline]
 pub(super) fn split_required(bytes: &[u8]) -> Result<(Vec<&str>, &[u8]), FormatError> {
-    let Some(pair) = bytes.strip_prefix(&REQUIRED) else { return Ok((Vec::new(), bytes)) };
+    bytes.strip_prefix(&REQUIRED).map_or(Ok((Vec::new(), bytes)), split_pair)
+}
+
+fn split_pair(pair: &[u8]) -> Result<(Vec<&str>, &[u8]), FormatError> {
     let names = Vec::decode(&mut SliceReader::new(pair)).ok();
     names.zip(Tokens::skip_item(pair, 1)).ok_or(FormatError::NotCbor)
 }
@@ -69,10 +87,6 @@ pub(super) fn check_known(
     value: &impl Serialize,
     levels: u32,
 ) -> Result<(), FormatError> {
-    if required.is_empty() {
-        return Ok(());
-    }
-
     let mut unknown = Unknown(required.into_iter().collect());
     Writer::new(Form::Second, &mut Vec::new(), levels).observed_by(&mut unknown).write(value)?;
     if unknown.0.is_empty() { Ok(()) } else { Err(FormatError::UnknownField) }
@@ -114,12 +128,48 @@ struct Trials<'a, T> {
 }
 
 impl<T: Serialize + DeserializeOwned> Trials<'_, T> {
-    /// Returns whether a decoded copy writes a field that the value omits. That field has then taken a
+    /// Returns the list of significant fields that must precede the value, or no bytes if it has none.
+    #[cold]
+    fn run(
+        &self,
+        may_have_omitted: bool,
+        outline: Option<Outline>,
+    ) -> Result<Vec<u8>, FormatError> {
+        let copy = self.source.read_known_fields::<T>().ok();
+        let is_intact = copy.as_ref().is_some_and(|copy| self.equals(copy));
+        if may_have_omitted && !is_intact && copy.is_some_and(|copy| self.has_fewer_fields(&copy)) {
+            return Err(FormatError::Unreadable);
+        }
+
+        let mut significant = Vec::new();
+        self.find_significant(&self.blank_fields(), &mut significant);
+        if significant.is_empty() {
+            // A value that its type rejects or changes tells nothing about other values.
+            if is_intact && let Some(outline) = outline {
+                outline.mark_harmless();
+            }
+            return Ok(Vec::new());
+        }
+
+        let mut list = REQUIRED.to_vec();
+        Writer::new(self.source.form, &mut list, self.source.levels).write(&significant)?;
+        Ok(list)
+    }
+
+    /// Returns whether a decoded `copy` writes a field that the value omits. That field has then taken a
     /// default that differs from its value.
-    fn copy_has_more_fields(&self) -> bool {
-        let Ok(copy) = self.source.read_known_fields::<T>() else { return false };
-        !self.equals(&copy)
-            && self.source.encode(&copy).is_ok_and(|copy| has_added_field(self.source.item, &copy))
+    fn has_fewer_fields(&self, copy: &T) -> bool {
+        self.source.encode(copy).is_ok_and(|copy| has_added_field(self.source.item, &copy))
+    }
+
+    /// Returns the names of the blank fields. A value that is too deep for the trials has none.
+    fn blank_fields(&self) -> Vec<Name> {
+        let Source { form, item, levels } = self.source;
+        let mut blank = Blank::default();
+        let mut bytes = Vec::with_capacity(item.len());
+        let written =
+            Writer::new(form, &mut bytes, levels).observed_by(&mut blank).write(self.value);
+        if written.is_ok() { Vec::from_iter(blank.0) } else { Vec::new() }
     }
 
     /// Adds those of `names` whose default is not blank. One trial usually clears them all.

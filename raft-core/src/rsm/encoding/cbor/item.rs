@@ -23,6 +23,13 @@ pub(super) const fn is_blank(bytes: &[u8]) -> bool {
     )
 }
 
+/// If `bytes` begin with a text of less than 24 bytes, returns its content and the rest.
+#[inline]
+pub(super) fn split_short_text(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let [head @ 0x60..0x78, rest @ ..] = bytes else { return None };
+    rest.split_at_checked(usize::from(head & 0x1f))
+}
+
 /// The kinds of items between which a reader may convert.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {

@@ -26,6 +26,7 @@ mod added_fields;
 mod census;
 mod defaults;
 mod item;
+mod outline;
 mod reader;
 mod writer;
 
@@ -49,7 +50,17 @@ impl Form {
         }
     }
 
+    /// Each arm copies a constant, which takes no call.
+    #[inline]
+    fn put_prefix(self, out: &mut impl Sink) {
+        match self {
+            Self::First => out.put(Self::First.prefix()),
+            Self::Second => out.put(Self::Second.prefix()),
+        }
+    }
+
     /// Returns the form of `bytes`, and the bytes after its prefix.
+    #[inline]
     fn split(bytes: &[u8]) -> Result<(Self, &[u8]), FormatError> {
         let split = |form: Self| Some((form, bytes.strip_prefix(form.prefix())?));
         split(Self::Second).or_else(|| split(Self::First)).ok_or(FormatError::NotCbor)
@@ -65,13 +76,14 @@ impl Form {
     }
 }
 
+#[inline]
 pub(super) fn write(
     form: Form,
     value: &impl Serialize,
     out: &mut impl Sink,
     levels: u32,
 ) -> Result<(), FormatError> {
-    out.put(form.prefix());
+    form.put_prefix(out);
     Writer::new(form, out, levels).write(value)
 }
 
@@ -86,6 +98,7 @@ pub(super) struct Decoded<T> {
 }
 
 /// Decodes a request or a state, unless its type would drop something that is not blank.
+#[inline]
 pub(super) fn read<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
     role: Role,
@@ -101,11 +114,14 @@ pub(super) fn read<T: Serialize + DeserializeOwned>(
         source.read_all(second, role).map_err(error_of)
     })?;
 
-    defaults::check_known(required, &decoded.value, source.levels)?;
+    if !required.is_empty() {
+        defaults::check_known(required, &decoded.value, source.levels)?;
+    }
     Ok(decoded)
 }
 
 /// Decodes a value, and ignores the fields that its type does not know.
+#[inline]
 pub(super) fn read_known_fields<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
     levels: u32,
@@ -122,12 +138,13 @@ struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    fn decode<T: DeserializeOwned>(&self, view: View) -> Result<(T, Doubts<'a>), FormatError> {
-        let (value, mut doubts) = Reader::new(view, self.item, self.levels).read()?;
-        if self.form == Form::First && view == View::Exact {
-            doubts.converted.clear();
+    #[inline]
+    fn decode<T: DeserializeOwned>(&self, reader: &mut Reader<'a>) -> Result<T, FormatError> {
+        let value = reader.read()?;
+        if self.form == Form::First && reader.view() == View::Exact {
+            reader.forget_conversions();
         }
-        Ok((value, doubts))
+        Ok(value)
     }
 
     /// Decodes the value in `view`, unless something would be lost.
@@ -136,13 +153,15 @@ impl<'a> Source<'a> {
         view: View,
         role: Role,
     ) -> Result<Decoded<T>, FormatError> {
-        let (value, doubts) = self.decode(view)?;
+        let mut reader = Reader::new(view, self.item, self.levels);
+        let value = self.decode(&mut reader)?;
+        let doubts = reader.doubts();
 
         // A state is always checked, because a field with `skip_serializing` would be missing from
         // the next snapshot.
         let needs_check = doubts.exist() || role == Role::State;
         let is_written_back = needs_check && self.is_written_by(&value)?;
-        if needs_check && !is_written_back && !self.is_kept_by(&value, &doubts, view, role)? {
+        if needs_check && !is_written_back && !self.is_kept_by(&value, doubts, view, role)? {
             return Err(FormatError::UnknownField);
         }
 
@@ -169,7 +188,9 @@ impl<'a> Source<'a> {
         &self,
         view: View,
     ) -> Result<(T, u64), FormatError> {
-        let (value, doubts) = self.decode(view)?;
+        let mut reader = Reader::new(view, self.item, self.levels);
+        let value = self.decode(&mut reader)?;
+        let doubts = reader.doubts();
         if doubts.converted.is_empty() || self.is_written_by(&value)? {
             return Ok((value, 0));
         }
@@ -196,6 +217,7 @@ impl<'a> Source<'a> {
     }
 
     /// Returns whether `value`, which is written as other bytes, still has all that is in doubt.
+    #[cold]
     fn is_kept_by(
         &self,
         value: &impl Serialize,
@@ -214,8 +236,9 @@ impl<'a> Source<'a> {
         // A new `skip_serializing_if` may leave out a default that is not blank.
         let must_keep_all =
             doubts.has_unseen_loss || (role == Role::State && !writer.has_skipped());
-        let original = Census::with_fields(self.item, &doubts.ignored_fields);
-        let kept = Census::with_fields(&copy, &doubts.ignored_fields);
+        let ignored = doubts.ignored_fields.clone().unwrap_or_default();
+        let original = Census::with_fields(self.item, &ignored);
+        let kept = Census::with_fields(&copy, &ignored);
 
         Ok((kept.covers(&original) || !must_keep_all)
             && kept.has_same_fields(&original)

@@ -21,7 +21,7 @@ use serde::de::{
 use super::{
     Invalid, Name,
     census::Keys,
-    item::{BREAK, Kind, Kinds, NULL, PACKED, SOME, Tokens, is_blank},
+    item::{BREAK, Kind, Kinds, NULL, PACKED, SOME, Tokens, is_blank, split_short_text},
 };
 use crate::rsm::{FormatError, nesting::is_set};
 
@@ -45,8 +45,9 @@ pub(super) enum View {
 /// The parts of a value that a type may have lost while it was read.
 #[derive(Default)]
 pub(super) struct Doubts<'de> {
-    /// The fields that the type has ignored, although they were not blank.
-    pub(super) ignored_fields: Keys<'de>,
+    /// The fields that the type has ignored, although they were not blank. `None` is much quicker to
+    /// drop than an empty set.
+    pub(super) ignored_fields: Option<Keys<'de>>,
     /// Whether the type has ignored something other than a field.
     pub(super) has_unnamed_ignored: bool,
     /// Whether the type may have dropped values without a call. Serde drops the unknown fields of a
@@ -57,11 +58,13 @@ pub(super) struct Doubts<'de> {
 }
 
 impl Doubts<'_> {
-    pub(super) fn has_ignored(&self) -> bool {
-        self.has_unnamed_ignored || !self.ignored_fields.is_empty()
+    #[inline]
+    pub(super) const fn has_ignored(&self) -> bool {
+        self.has_unnamed_ignored || self.ignored_fields.is_some()
     }
 
-    pub(super) fn exist(&self) -> bool {
+    #[inline]
+    pub(super) const fn exist(&self) -> bool {
         self.has_ignored() || self.has_unseen_loss || !self.converted.is_empty()
     }
 }
@@ -76,6 +79,8 @@ pub(super) struct Reader<'de> {
     is_key: bool,
     /// The last key that was read, and the length of `rest` directly after it.
     last_key: (&'de [u8], usize),
+    /// The name that the next key or variant probably has.
+    likely_name: Name,
     doubts: Doubts<'de>,
 }
 
@@ -100,17 +105,50 @@ impl From<dec::Error<!>> for Invalid {
 }
 
 impl<'de> Reader<'de> {
+    #[inline]
     pub(super) fn new(view: View, item: &'de [u8], levels: u32) -> Self {
         let doubts = Doubts::default();
-        Self { view, rest: item, levels, is_key: false, last_key: (&[], 0), doubts }
+        Self {
+            view,
+            rest: item,
+            levels,
+            is_key: false,
+            last_key: (&[], 0),
+            likely_name: "",
+            doubts,
+        }
     }
 
     /// Decodes a value from all of the bytes.
-    pub(super) fn read<T: DeserializeOwned>(mut self) -> Result<(T, Doubts<'de>), FormatError> {
-        match T::deserialize(&mut self) {
-            Ok(value) if self.rest.is_empty() => Ok((value, self.doubts)),
+    #[inline]
+    pub(super) fn read<T: DeserializeOwned>(&mut self) -> Result<T, FormatError> {
+        match T::deserialize(&mut *self) {
+            Ok(value) if self.rest.is_empty() => Ok(value),
             _ => Err(FormatError::OtherTypes),
         }
+    }
+
+    pub(super) const fn view(&self) -> View {
+        self.view
+    }
+
+    pub(super) const fn doubts(&self) -> &Doubts<'de> {
+        &self.doubts
+    }
+
+    pub(super) const fn forget_conversions(&mut self) {
+        self.doubts.converted.clear();
+    }
+
+    /// Reads the next item if it is the likely name, which saves the check that it is UTF-8.
+    #[inline]
+    fn take_likely_name(&mut self) -> Option<Name> {
+        let (text, rest) = split_short_text(self.rest)?;
+        if text != self.likely_name.as_bytes() {
+            return None;
+        }
+        self.rest = rest;
+        Some(self.likely_name)
     }
 
     #[inline]
@@ -160,7 +198,30 @@ impl<'de> Reader<'de> {
             (Kind::Bytes, Kind::Bytes) => {
                 visitor.visit_borrowed_bytes(self.decode::<Bytes<_>>()?.0)
             }
+            (Kind::Text, Kind::Text) => visitor.visit_borrowed_str(self.decode()?),
             (found, _) if found == expected => self.visit(found, cost, visitor),
+            (found, _) => self.visit_unexpected(found, expected, cost, visitor),
+        }
+    }
+
+    /// Visits a struct, whose `fields` are probably all present and in order.
+    #[inline]
+    fn visit_struct<V: Visitor<'de>>(&mut self, fields: Names, visitor: V) -> Visited<'de, V> {
+        match self.next_kind() {
+            Kind::Map => self.visit_map(fields, visitor),
+            found => self.visit_unexpected(found, Kind::Map, 0, visitor),
+        }
+    }
+
+    #[cold]
+    fn visit_unexpected<V: Visitor<'de>>(
+        &mut self,
+        found: Kind,
+        expected: Kind,
+        cost: u32,
+        visitor: V,
+    ) -> Visited<'de, V> {
+        match (found, expected) {
             _ if self.view == View::Exact => Err(Invalid),
 
             // Both hold bytes in JSON, so nothing is lost.
@@ -225,7 +286,7 @@ impl<'de> Reader<'de> {
                 visitor.visit_borrowed_bytes(self.decode::<Bytes<_>>()?.0)
             }
             Kind::Bytes | Kind::Array => self.nested(cost, |reader| reader.visit_array(visitor)),
-            Kind::Map => self.nested(cost, |reader| reader.visit_map(visitor)),
+            Kind::Map => self.nested(cost, |reader| reader.visit_map(&[], visitor)),
             _ if self.take(&SOME) => {
                 if self.rest.first() == Some(&NULL) {
                     self.doubts.converted.insert(Kind::Some);
@@ -263,16 +324,16 @@ impl<'de> Reader<'de> {
         members.finish(value)
     }
 
-    fn visit_map<V: Visitor<'de>>(&mut self, visitor: V) -> Visited<'de, V> {
+    fn visit_map<V: Visitor<'de>>(&mut self, names: Names, visitor: V) -> Visited<'de, V> {
         let left = Map::len(self)?;
-        let mut members = self.members(left);
+        let mut members = Members { names, ..self.members(left) };
         let value = visitor.visit_map(&mut members)?;
         members.finish(value)
     }
 
     const fn members(&mut self, left: Option<usize>) -> Members<'_, 'de> {
         self.is_key = false;
-        Members { reader: self, left }
+        Members { reader: self, left, names: &[] }
     }
 
     /// Visits a key that is no text as the text that JSON would have, if JSON allows such a key.
@@ -320,9 +381,18 @@ impl<'de> Reader<'de> {
     /// Notes if the next item names a variant that the type may take for another one.
     /// `#[serde(other)]` replaces an unknown unit variant, and of two variants with the same name or
     /// alias, serde always takes the first.
+    #[inline]
     fn check_variant(&mut self, variants: Names, is_unit: bool) {
-        let name = Tokens::of(self.rest).next().map(|token| token.content).unwrap_or_default();
-        let matches = variants.iter().filter(|variant| variant.as_bytes() == name).count();
+        let name = match split_short_text(self.rest) {
+            Some((name, _)) => name,
+            None => Tokens::of(self.rest).next().map_or_default(|token| token.content),
+        };
+
+        let mut matches = 0_usize;
+        for variant in variants.iter().filter(|variant| variant.as_bytes() == name) {
+            self.likely_name = variant;
+            matches = matches.saturating_add(1);
+        }
 
         let is_unknown_unit = is_unit && matches == 0 && !variants.is_empty();
         self.doubts.has_unnamed_ignored |= is_unknown_unit || matches > 1;
@@ -334,9 +404,12 @@ macro_rules! numbers {
     ($($kind:ident: $($method:ident $visit:ident),*;)*) => {$($(
         #[inline]
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Visited<'de, V> {
-            match self.view {
-                View::Json => self.visit_as(Kind::$kind, 1, visitor),
-                View::Exact => visitor.$visit(self.decode()?),
+            match (self.view, self.rest) {
+                (View::Json, [0x00..=0x1f, ..]) if Kind::$kind == Kind::Integer => {
+                    visitor.visit_u64(self.decode()?)
+                }
+                (View::Json, _) => self.visit_as(Kind::$kind, 1, visitor),
+                (View::Exact, _) => visitor.$visit(self.decode()?),
             }
         }
     )*)*};
@@ -373,7 +446,16 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         Array 0 deserialize_tuple(usize);
         Array 0 deserialize_tuple_struct(Name, usize);
         Map 1 deserialize_map();
-        Map 0 deserialize_struct(Name, Names);
+    }
+
+    #[inline]
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: Name,
+        fields: Names,
+        visitor: V,
+    ) -> Visited<'de, V> {
+        self.visit_struct(fields, visitor)
     }
 
     fn deserialize_u128<V: Visitor<'de>>(self, visitor: V) -> Visited<'de, V> {
@@ -441,7 +523,8 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         self.nested(1, |reader| {
             if reader.next_kind() == Kind::Text {
                 reader.check_variant(variants, true);
-                return visitor.visit_enum(reader.decode::<&str>()?.into_deserializer());
+                let name: &str = reader.take_likely_name().map_or_else(|| reader.decode(), Ok)?;
+                return visitor.visit_enum(name.into_deserializer());
             }
 
             let left = Map::len(reader)?;
@@ -456,8 +539,12 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     }
 
     /// The keys of a flattened map are read as identifiers, and may be numbers.
+    #[inline]
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Visited<'de, V> {
-        self.visit_any(visitor)
+        match self.take_likely_name() {
+            Some(name) => visitor.visit_borrowed_str(name),
+            None => self.visit_any(visitor),
+        }
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Visited<'de, V> {
@@ -469,7 +556,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         match self.last_key {
             _ if is_blank(self.rest) => {}
             (key, end) if end == self.rest.len() && Kind::of(key) == Kind::Text => {
-                self.doubts.ignored_fields.insert(key);
+                self.doubts.ignored_fields.get_or_insert_default().insert(key);
             }
             _ => self.doubts.has_unnamed_ignored = true,
         }
@@ -488,6 +575,8 @@ struct Members<'a, 'de> {
     reader: &'a mut Reader<'de>,
     /// The number of members that are left, or `None` if [`BREAK`] follows them.
     left: Option<usize>,
+    /// The likely names of the keys that are left.
+    names: Names,
 }
 
 impl Members<'_, '_> {
@@ -508,6 +597,7 @@ impl Members<'_, '_> {
     }
 
     /// Returns `value`, unless the type has left a member unread.
+    #[inline]
     fn finish<T>(mut self, value: T) -> Result<T, Invalid> {
         if self.advance() { Err(Invalid) } else { Ok(value) }
     }
@@ -544,6 +634,9 @@ impl<'de> MapAccess<'de> for Members<'_, 'de> {
             return Ok(None);
         }
 
+        if let Some(name) = self.names.split_off_first() {
+            self.reader.likely_name = name;
+        }
         let start = self.reader.rest;
         self.reader.is_key = true;
         let key = seed.deserialize(&mut *self.reader)?;
@@ -595,8 +688,8 @@ impl<'de> VariantAccess<'de> for &mut Members<'_, 'de> {
         self.reader.visit_as(Kind::Array, 0, visitor)
     }
 
-    fn struct_variant<V: Visitor<'de>>(self, _: Names, visitor: V) -> Visited<'de, V> {
-        self.reader.visit_as(Kind::Map, 0, visitor)
+    fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Visited<'de, V> {
+        self.reader.visit_struct(fields, visitor)
     }
 }
 
