@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use proptest::prelude::*;
 use raft_core::{Entries, Entry, EntryKind, GroupId, LogIndex, LogPosition, Term};
-use raft_runtime::store::{OpenStore, Opening, Store, StoreError, Update};
+use raft_runtime::store::{BackgroundWork, OpenStore, Opening, Store, StoreError, Update};
 
 use super::{
     Checked, Disk, Kit, Promise, Verdict, Violation,
@@ -41,6 +41,8 @@ pub enum Step {
     Save,
     /// Lets the store verify a part of its data.
     Scrub,
+    /// Runs the background work that earlier saves have left, even those before a restart.
+    Background,
     /// Closes the store and opens it again.
     Reopen,
     /// Crashes after this many disk operations. The second number is passed to [`Disk::crash`].
@@ -62,6 +64,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => group().prop_map(Step::Remove),
         12 => Just(Step::Save),
         1 => Just(Step::Scrub),
+        4 => Just(Step::Background),
         1 => Just(Step::Reopen),
         4 => (after, unsynced_write_survival())
             .prop_map(|(after, survival)| Step::Crash(after, survival)),
@@ -165,6 +168,8 @@ struct Session<'a> {
     opener: &'a dyn OpenStore,
     disk: Disk,
     store: Option<Box<dyn Store>>,
+    /// The background work that has not run yet.
+    background: Vec<BackgroundWork>,
     /// The contents that the store must have.
     saved: Groups,
     /// The changes that are not saved yet.
@@ -183,6 +188,7 @@ fn run<S: OpenStore>(new: &dyn Fn(&Disk) -> S, steps: &[Step]) -> Checked {
         opener: &new(&disk),
         disk,
         store: None,
+        background: Vec::new(),
         saved: GROUPS.map(|id| (id, Group::default())).into(),
         updates: BTreeMap::new(),
         possible: Vec::new(),
@@ -251,11 +257,13 @@ impl Session<'_> {
                 self.possible.extend(after.clone());
 
                 store.save(&updates)?;
+                self.background.extend(store.take_background_work());
                 self.saved.extend(after);
                 self.possible.clear();
                 self.check()?;
             }
             Step::Scrub => store.scrub()?,
+            Step::Background => self.background.drain(..).try_for_each(|work| work())?,
             Step::Reopen => {
                 store.close()?;
                 self.store = None;

@@ -41,11 +41,6 @@ impl EntryCollector {
         Self { entries: Entries::EMPTY, first, last, bytes_left: bytes_max }
     }
 
-    /// Excludes the entries from `index` on.
-    pub(super) fn end_before(&mut self, index: LogIndex) {
-        self.last = self.last.min(index.prev());
-    }
-
     /// Adds the wanted entries of `runs`. Returns `false` once the result is complete.
     pub(crate) fn add<'a>(&mut self, runs: impl IntoIterator<Item = &'a Run>) -> bool {
         for run in runs.into_iter().filter_map(|run| run.suffix(self.first)) {

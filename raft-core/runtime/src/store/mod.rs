@@ -108,6 +108,13 @@ pub trait Store: Send {
     /// After a crash or an error, each update is either complete or absent.
     fn save(&mut self, updates: &[Update]) -> Result<(), StoreError>;
 
+    /// Returns the work that the last save has left for another thread, such as deleting old files.
+    ///
+    /// The work may run during later calls, after the store has been dropped, or never.
+    fn take_background_work(&mut self) -> Option<BackgroundWork> {
+        None
+    }
+
     /// Records a clean shutdown, after which no write can be mistaken for a torn one.
     fn close(&mut self) -> Result<(), StoreError> {
         Ok(())
@@ -129,6 +136,9 @@ pub trait Store: Send {
         None
     }
 }
+
+/// Work of a [`Store`] for which no save has to wait. An error stops the server, like that of a save.
+pub type BackgroundWork = Arc<dyn Fn() -> Result<(), StoreError> + Send + Sync>;
 
 /// A kind of [`Store`], and the way to open it for a data directory.
 pub trait OpenStore: Debug + Send + Sync {

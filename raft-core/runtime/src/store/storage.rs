@@ -12,7 +12,7 @@ use raft_core::{
 };
 
 use super::{
-    Files, Fs, FsLock, OpenStore, Opening, Snapshots, Store, StoreError, Update,
+    BackgroundWork, Files, Fs, FsLock, OpenStore, Opening, Snapshots, Store, StoreError, Update,
     archive::ARCHIVE_FILE,
     backup::{RESTORED_FILE, RESTORING_FILE, no_cluster},
     corrupt_entries::{explains_failure, found_at, found_in, read_corrupt},
@@ -264,6 +264,11 @@ impl Storage {
         }
 
         if updates.is_empty() { Ok(()) } else { self.write(|store| store.save(&updates)) }
+    }
+
+    /// Returns the work that the last save has left for another thread.
+    pub(crate) fn take_background_work(&mut self) -> Option<BackgroundWork> {
+        self.store.take_background_work()
     }
 
     /// Runs `write` unless an earlier write has failed, because what that left on disk is unknown.

@@ -19,7 +19,8 @@ use super::{
 use crate::{
     engine::{Queue, Work, group::Group, metrics::Histogram},
     store::{
-        CorruptEntries, GroupDirectory, SnapshotScrub, Snapshots, Storage, StoreError, is_named,
+        BackgroundWork, CorruptEntries, GroupDirectory, SnapshotScrub, Snapshots, Storage,
+        StoreError, is_named,
     },
     util::lock,
 };
@@ -73,6 +74,8 @@ pub(super) struct Disk {
     saving_since: Option<Instant>,
     /// Whether the latest save that has started includes the host record.
     saves_record: bool,
+    /// The work that the latest save has left for the queue of files.
+    background_work: Option<BackgroundWork>,
     /// When to scrub and to check the free space next. `None` while that work is in flight.
     scrub_at: Option<Instant>,
     check_at: Option<Instant>,
@@ -102,6 +105,7 @@ impl Disk {
             next_save: Save::default(),
             saving_since: None,
             saves_record: false,
+            background_work: None,
             scrub_at: Some(Instant(CHECK_INTERVAL_NS)),
             check_at: Some(Instant(0)),
             scrub_began_at: Instant(0),
@@ -224,6 +228,8 @@ impl Disk {
             self.saves_record = self.next_save.has_host_record();
             let save = mem::take(&mut self.next_save);
             Some(self.on_log(|storage| save.run(storage).map(DiskDone::Saved)))
+        } else if let Some(work) = self.background_work.take() {
+            Some(Work::new(Queue::Files, None, false, move || work().map(|()| DiskDone::Other)))
         } else if self.scrub_at.is_some_and(|at| at <= now) {
             self.scrub_at = None;
             self.scrub_began_at = now;
@@ -307,7 +313,8 @@ impl Disk {
 
     pub(super) fn on_done(&mut self, now: Instant, done: &DiskDone) {
         match done {
-            DiskDone::Saved(_) => {
+            DiskDone::Saved(saved) => {
+                self.background_work.clone_from(&saved.background_work);
                 let since = self.saving_since.take().expect("only the save in flight can finish");
                 self.saves.observe(now.since(since), 1);
             }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use raft_core::{GroupId, Incarnation, LogPosition, driver::Batch};
 
-use crate::store::{Storage, StoreError, Update};
+use crate::store::{BackgroundWork, Storage, StoreError, Update};
 
 #[derive(Default)]
 pub(super) struct Save {
@@ -24,6 +24,7 @@ pub(super) struct Saved {
     pub(super) batches: Vec<(GroupId, Box<Batch>)>,
     /// The group of each call of [`Save::update`].
     pub(super) owners: Vec<GroupId>,
+    pub(super) background_work: Option<BackgroundWork>,
 }
 
 impl Save {
@@ -60,6 +61,6 @@ impl Save {
         let Self { batches, updates, owners, host_record, commits } = self;
         storage.save_with(&batches, updates.into_values().collect(), host_record)?;
         storage.save_commits(commits)?;
-        Ok(Saved { batches, owners })
+        Ok(Saved { batches, owners, background_work: storage.take_background_work() })
     }
 }

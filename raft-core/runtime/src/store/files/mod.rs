@@ -3,6 +3,7 @@
 //! A save appends its records to the newest segment with one write and one sync. Segments are
 //! deleted oldest first, so replaying the remaining ones always gives the current state.
 
+mod background;
 mod entry_body;
 mod filler;
 mod gaps;
@@ -19,10 +20,11 @@ use bytes::Bytes;
 use raft_core::{Entries, GroupId, LogIndex, wire::decode_entries};
 
 use super::{
-    OpenStore, Opening, Store, StoreError, Update,
-    entries::EntryCollector,
+    BackgroundWork, OpenStore, Opening, Store, StoreError, Update,
+    entries::{EntryCollector, part},
     manifest::{Extent, Manifest},
 };
+use background::Background;
 pub(super) use entry_body::EntryChecksums;
 pub(crate) use gaps::CorruptEntries;
 use index::{Index, Location, Span};
@@ -66,6 +68,7 @@ impl OpenStore for Files {
             recover(&series, manifest.extent())?;
 
         Ok(Box::new(Log {
+            background: Background::new(series.clone()),
             series,
             segment_bytes,
             manifest,
@@ -109,6 +112,7 @@ pub struct Log {
     series: Series,
     segment_bytes: u64,
     manifest: Manifest,
+    background: Background,
     index: Index,
     /// The end of the records of each segment before the newest.
     sealed: BTreeMap<u64, u64>,
@@ -154,7 +158,7 @@ impl Log {
         self.newest.file.sync()?;
 
         self.manifest.commit(self.extent())?;
-        leftovers.iter().try_for_each(|number| self.series.dir.remove(&self.series.name(*number)))
+        leftovers.iter().try_for_each(|number| self.series.remove(*number))
     }
 
     /// Makes sure that `bytes` more fit into durable filler, followed by enough filler to show that
@@ -181,6 +185,7 @@ impl Log {
                 }
                 Err(error) if error.is_full() => {
                     self.newest.file.set_len(self.len)?;
+                    self.background.clear()?;
                     out_of_space = Err(error);
                 }
                 Err(error) => return Err(error),
@@ -235,31 +240,31 @@ impl Log {
         Ok(())
     }
 
-    /// Returns the entries of `span`, which belongs to `group`, from `first` up to any corrupt one.
+    /// Returns the entries of `span`, which belongs to `group`, from `first` up to any corrupt one. Each
+    /// item has the entries of one record.
     fn read_span(
         &mut self,
         group: GroupId,
         span: Span,
         first: LogIndex,
-    ) -> Result<Entries, StoreError> {
-        let mut collector = EntryCollector::new(first, span.last, u64::MAX);
+    ) -> Result<Vec<Entries>, StoreError> {
+        let mut parts = Vec::new();
+        let mut next = first;
         self.visit(span.location, |record, data| {
-            let is_wanted = record.group == group && matches!(record.change, Change::Entries(..));
-            if !is_wanted {
-                return Some(());
-            }
+            let Change::Entries(from, to) = record.change else { return Some(()) };
+            let corrupt = record.corrupt_entries().into_iter().find(|at| *at.end() >= next);
+            let last = corrupt.map_or(to, |at| at.start().prev()).min(span.last);
 
-            if let Some(corrupt) = record.corrupt_entries().iter().find(|at| *at.end() >= first) {
-                collector.end_before(*corrupt.start());
-            }
-            if record.trust != Trust::Change {
-                collector.add(decode_entries(data).ok()?.runs());
+            if record.group == group && (from..=last).contains(&next) {
+                let entries = part(&decode_entries(data).ok()?, next, last);
+                if entries.first() == Some(next) {
+                    next = next.plus(entries.len());
+                    parts.push(entries);
+                }
             }
             Some(())
         })?;
-
-        let entries = collector.entries;
-        Ok(if entries.first() == Some(first) { entries } else { Entries::EMPTY })
+        Ok(parts)
     }
 
     fn missing(&self, span: Span, index: LogIndex) -> StoreError {
@@ -306,13 +311,13 @@ impl Store for Log {
             && span.first <= last
         {
             next = next.max(span.first);
-            let entries = self.read_span(group, span, next)?;
-            if entries.is_empty() && collector.entries.is_empty() {
+            let parts = self.read_span(group, span, next)?;
+            if parts.is_empty() && collector.entries.is_empty() {
                 return Err(self.missing(span, next));
             }
 
-            next = next.plus(entries.len());
-            if !collector.add(entries.runs()) || next <= span.last {
+            next = next.plus(parts.iter().map(Entries::len).sum());
+            if !collector.add(parts.iter().flat_map(Entries::runs)) || next <= span.last {
                 break;
             }
         }
@@ -321,6 +326,7 @@ impl Store for Log {
 
     fn save(&mut self, updates: &[Update]) -> Result<(), StoreError> {
         self.begin_writing()?;
+        self.background.catch_up()?;
         self.roll_over()?;
 
         for update in updates {
@@ -329,16 +335,23 @@ impl Store for Log {
         self.reserve(self.save.bytes.len() as u64)??;
         self.append()?;
 
+        self.order_next_segment();
         self.remove_old_segments()
+    }
+
+    fn take_background_work(&mut self) -> Option<BackgroundWork> {
+        self.background.take_work()
     }
 
     fn close(&mut self) -> Result<(), StoreError> {
         self.begin_writing()?;
+        self.background.clear()?;
         self.manifest.commit(Extent { is_clean: true, ..self.extent() })
     }
 
     fn scrub(&mut self) -> Result<(), StoreError> {
         self.manifest.scrub(&self.series.dir)?;
+        self.background.catch_up()?;
         self.scrub_records()?;
         self.drop_compacted_entries()
     }

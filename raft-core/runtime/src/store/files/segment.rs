@@ -39,6 +39,7 @@ impl fmt::Display for SegmentName {
 }
 
 /// The segment files of one data directory.
+#[derive(Clone)]
 pub(super) struct Series {
     pub(super) dir: Dir,
     pub(super) id: u64,
@@ -78,11 +79,27 @@ impl Series {
         let file = self.dir.create(&self.name(number))?;
         let segment = Segment { file, number, key: self.key(number), previous_end };
 
-        segment.file.write(0, &seal(MAGIC, &[self.id, number, previous_end]))?;
+        self.write_header(&segment)?;
         segment.fill(RECORDS_START..len)?;
         segment.file.sync()?;
         self.dir.sync()?;
         Ok(segment)
+    }
+
+    /// Durably records the end of the previous segment in `spare`, which was created before that end.
+    pub(super) fn link(&self, spare: Segment, previous_end: u64) -> Result<Segment, StoreError> {
+        let segment = Segment { previous_end, ..spare };
+        self.write_header(&segment)?;
+        segment.file.sync()?;
+        Ok(segment)
+    }
+
+    fn write_header(&self, segment: &Segment) -> Result<(), StoreError> {
+        segment.file.write(0, &seal(MAGIC, &[self.id, segment.number, segment.previous_end]))
+    }
+
+    pub(super) fn remove(&self, number: u64) -> Result<(), StoreError> {
+        self.dir.remove(&self.name(number))
     }
 
     pub(super) fn open(&self, number: u64) -> Result<Segment, StoreError> {

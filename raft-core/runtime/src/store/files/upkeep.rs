@@ -1,16 +1,18 @@
 //! Starting, deleting and scrubbing segments.
 
-use raft_core::{GroupId, wire::decode_entries};
+use raft_core::{Entries, GroupId};
 
 use super::{
-    Log,
+    Log, SECTOR_BYTES,
     index::Span,
     initial_len,
     record::{Change, HEADER_BYTES, Header, Trust},
     segment::RECORDS_START,
 };
-use crate::store::{StoreError, dir::unless_busy, entries::part};
+use crate::store::{StoreError, dir::unless_busy};
 
+/// The most bytes of a segment that are filled in advance, because each start writes the filler again.
+const SPARE_BYTES_MAX: u64 = 32 << 20;
 /// The most bytes that one step of the scrub verifies, unless a single record is larger.
 const SCRUB_BYTES: u64 = 256 << 10;
 /// The number of steps of the scrub for which the newest segment may keep compacted entries.
@@ -30,6 +32,15 @@ impl ScrubPosition {
 }
 
 impl Log {
+    /// Has the next segment filled in the background once the newest is half full, so that a small log
+    /// takes little space.
+    pub(super) fn order_next_segment(&mut self) {
+        if self.end >= self.segment_bytes / 2 {
+            let len = self.segment_bytes.min(SPARE_BYTES_MAX) + initial_len(self.segment_bytes);
+            self.background.order_spare(self.newest.number + 1, len.next_multiple_of(SECTOR_BYTES));
+        }
+    }
+
     /// Starts a new segment if the newest one is full, unless the file cannot be created.
     pub(super) fn roll_over(&mut self) -> Result<(), StoreError> {
         if self.end < self.segment_bytes {
@@ -50,16 +61,22 @@ impl Log {
         self.compacted_steps = 0;
         self.begin_writing()?;
         self.start_segment()?;
-        self.remove_old_segments()
+        self.remove_old_segments()?;
+        self.background.catch_up()
     }
 
     fn start_segment(&mut self) -> Result<(), StoreError> {
         let number = self.newest.number + 1;
-        let len = initial_len(self.segment_bytes);
-        let Ok(next) = self.series.create(number, self.end, len) else {
+        let (spare, len) = self.background.take_spare().unzip();
+        let len = len.unwrap_or(initial_len(self.segment_bytes));
+        let next = match spare {
+            Some(spare) => self.series.link(spare, self.end),
+            None => self.series.create(number, self.end, len),
+        };
+        let Ok(next) = next else {
             // Without space or file descriptors, the current segment can still take the save. If
             // the disk is broken, that save reports it.
-            return self.series.dir.remove(&self.series.name(number));
+            return self.series.remove(number);
         };
 
         self.sealed.insert(self.newest.number, self.end);
@@ -69,7 +86,7 @@ impl Log {
         self.manifest.commit(self.extent())
     }
 
-    /// Deletes the oldest segments while they hold little that is needed, or while the sealed segments
+    /// Retires the oldest segments while they hold little that is needed, or while the sealed segments
     /// exceed `2 * (live bytes + segment_bytes)`. Their live records are first copied to the newest
     /// segment, until the call has copied `segment_bytes`.
     pub(super) fn remove_old_segments(&mut self) -> Result<(), StoreError> {
@@ -100,7 +117,7 @@ impl Log {
 
         self.last_read = None;
         self.manifest.commit(self.extent())?;
-        removed.iter().try_for_each(|number| self.series.dir.remove(&self.series.name(*number)))
+        self.background.retire(removed)
     }
 
     /// Copies the live records of `segment` to the newest segment. Returns `false` if that must
@@ -152,22 +169,8 @@ impl Log {
     /// Adds the entries of `span` to the next save. Their records are not joined, because that could undo
     /// [`Log::start_record_at`].
     fn collect_span(&mut self, group: GroupId, span: Span) -> Result<(), StoreError> {
-        let mut copies = Vec::new();
-        let mut next = span.first;
-        self.visit(span.location, |record, data| {
-            let Change::Entries(first, last) = record.change else { return Some(()) };
-            let last = last.min(span.last);
-            if record.group != group || !(first..=last).contains(&next) {
-                return Some(());
-            }
-
-            let corrupt = record.corrupt_entries();
-            if corrupt.iter().all(|corrupt| *corrupt.end() < next || last < *corrupt.start()) {
-                copies.push(part(&decode_entries(data).ok()?, next, last));
-                next = last.next();
-            }
-            Some(())
-        })?;
+        let copies = self.read_span(group, span, span.first)?;
+        let next = span.first.plus(copies.iter().map(Entries::len).sum());
         if next <= span.last {
             return Err(self.missing(span, next));
         }
