@@ -91,9 +91,9 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
         self.replace(key, |_| value);
     }
 
-    /// Sets `key` to the value that `make` computes from the old one, and returns the old value.
+    /// Sets `key` to the value that `make` computes from the old one, and returns the old entry.
     /// The key is looked up only once.
-    pub(super) fn replace(&mut self, key: K, make: impl FnOnce(Option<&V>) -> V) -> Option<V> {
+    pub(super) fn replace(&mut self, key: K, make: impl FnOnce(Option<&V>) -> V) -> Option<(K, V)> {
         let (page_index, slot) = self.find(&key);
         let Some((first, page)) = self.pages.get_mut(page_index) else {
             let page = Arc::new(alloc::vec![(key.clone(), make(None))]);
@@ -105,14 +105,13 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
         let entries = Arc::make_mut(page);
         let slot = match slot {
             Ok(slot) => {
-                let (old_key, old) = entries.get_mut(slot)?;
-                let new = make(Some(old));
+                let old = entries.get_mut(slot)?;
+                let new = make(Some(&old.1));
                 // Replace the key too, because the old key may share a buffer with the old value.
                 if slot == 0 {
                     *first = key.clone();
                 }
-                *old_key = key;
-                return Some(core::mem::replace(old, new));
+                return Some(core::mem::replace(old, (key, new)));
             }
             Err(slot) => slot,
         };

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use raft_core::rsm::Pages;
+use raft_core::rsm::{Pages, machines::Item};
+
+use super::{Entry, SECOND_NS};
 
 #[derive(Debug, Default)]
 pub(super) struct Expiries {
@@ -27,6 +29,12 @@ impl Expiries {
             self.by_key.insert(key.clone(), time_ns);
             self.by_time.insert((time_ns, key.clone()));
         }
+    }
+
+    /// Returns `item` with the time to live that `key` has left at `now_ns`.
+    pub(super) fn entry(&self, key: Bytes, item: Item, now_ns: u64) -> Entry {
+        let left_ns = self.by_key.get(&key).map(|end| end.saturating_sub(now_ns));
+        Entry { key, item, ttl_seconds: left_ns.map(|ns| ns.div_ceil(SECOND_NS)) }
     }
 
     pub(super) fn first_ns(&self) -> Option<u64> {

@@ -109,8 +109,11 @@ impl Keyspace {
     /// Returns whether `change` would take a key from its session, or make a queue wait forever.
     pub(super) fn takes_over_lock(&self, change: &Change, expires: bool) -> bool {
         let Change::Put { key, ephemeral: false, .. } = change else { return false };
-        let Some(item) = self.kv.get(key) else { return false };
-        item.owner.is_some() || !expires && self.waiters.first(key).is_some()
+        // A store without locks needs no lookup, which is the expensive part of a write.
+        let has_waiter =
+            !expires && !self.waiters.queues.is_empty() && self.waiters.first(key).is_some();
+        (has_waiter || self.kv.has_ephemeral_keys())
+            && self.kv.get(key).is_some_and(|item| has_waiter || item.owner.is_some())
     }
 
     /// Gives the lock with this key to its first waiter, if the key does not exist.

@@ -157,9 +157,7 @@ impl Keyspace {
     }
 
     fn entry(&self, key: &Bytes, item: &Item) -> Entry {
-        let left_ns = self.expiries.by_key.get(key).map(|end| end.saturating_sub(self.now_ns));
-        let ttl_seconds = left_ns.map(|ns| ns.div_ceil(SECOND_NS));
-        Entry { key: key.clone(), item: item.clone(), ttl_seconds }
+        self.expiries.entry(key.clone(), item.clone(), self.now_ns)
     }
 
     fn current(&self, key: &Bytes) -> Option<Entry> {

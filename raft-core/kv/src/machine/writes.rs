@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, slice};
 
 use bytes::Bytes;
 use raft_core::rsm::{
-    Applying, Machine,
+    Applying,
     machines::{Change, Changed, KvCommand, KvReply},
 };
 
@@ -172,13 +172,11 @@ impl Keyspace {
             Change::Delete(key) => (key.clone(), Bytes::new()),
         };
         let copies: Vec<_> = self.branch(&command).iter().map(copy).collect();
-        let before: Vec<_> = copies.iter().filter_map(|(key, _)| self.current(key)).collect();
-        let mut reply = self.kv.apply(at, command);
+        let mut reply = self.kv.apply_with(at, command, &mut |key, item| {
+            self.replaced.push(at, self.expiries.entry(key, item, self.now_ns));
+        });
 
         let effects = effects(&mut reply);
-        if !effects.is_empty() {
-            before.into_iter().for_each(|entry| self.replaced.push(at, entry));
-        }
         if let Some(versions) = &mut self.deleted_versions {
             versions.renumber(&mut self.kv, copies.iter().map(|(key, _)| key).zip(&mut *effects));
         }

@@ -22,6 +22,9 @@ const FNV_PRIME: u64 = 0x0100_0000_01b3;
 /// The approximate size of an item in a snapshot, apart from its key, value and attributes.
 const ITEM_BYTES: u64 = 24;
 
+/// Receives each item that a command overwrites or deletes, with its key.
+type OnReplaced<'a> = &'a mut dyn FnMut(Bytes, Item);
+
 /// A key-value state machine with versioned values, compare-and-swap, transactions, range queries
 /// and ephemeral keys.
 ///
@@ -68,6 +71,16 @@ fn item_bytes(key_bytes: usize, item: &Item) -> u64 {
     value_bytes(&item.value, &item.meta).saturating_add(key_bytes as u64)
 }
 
+fn satisfies(item: Option<&Item>, expect: &Expect) -> bool {
+    match expect {
+        Expect::Absent => item.is_none(),
+        Expect::Present => item.is_some(),
+        Expect::Version(version) => item.is_some_and(|item| item.version == *version),
+        Expect::Modified(index) => item.is_some_and(|item| item.modified == *index),
+        Expect::Value(value) => item.is_some_and(|item| item.value == *value),
+    }
+}
+
 /// Direct access for a state machine that wraps this one.
 impl Kv {
     /// Returns the item of `key`.
@@ -94,6 +107,12 @@ impl Kv {
         from.take_while(move |(owner, _)| *owner == session).map(|(_, key)| key)
     }
 
+    /// Returns whether any key is ephemeral.
+    #[must_use]
+    pub fn has_ephemeral_keys(&self) -> bool {
+        !self.owned.is_empty()
+    }
+
     /// Returns the number of keys.
     #[must_use]
     pub const fn key_count(&self) -> u64 {
@@ -110,6 +129,41 @@ impl Kv {
     #[must_use]
     pub const fn limits(&self) -> KvLimits {
         self.limits
+    }
+
+    /// Applies `command` like [`Machine::apply`], and passes each item that it overwrites or deletes to
+    /// `on_replaced`, with its key.
+    pub fn apply_with(
+        &mut self,
+        at: &Applying,
+        command: KvCommand,
+        on_replaced: &mut dyn FnMut(Bytes, Item),
+    ) -> KvReply {
+        let reply = match command {
+            KvCommand::Set(change) => self.set(at, change, on_replaced),
+            KvCommand::Cas { expect, change } => {
+                let item = self.items.get(change.key());
+                if satisfies(item, &expect) {
+                    self.set(at, change, on_replaced)
+                } else {
+                    KvReply::Mismatch { current: item.map(|item| (item.version, item.modified)) }
+                }
+            }
+            KvCommand::Transact { guards, then, otherwise } => {
+                self.transact(at, &guards, then, otherwise, on_replaced)
+            }
+            KvCommand::SetLimits(limits) => {
+                let previous = core::mem::replace(&mut self.limits, limits);
+                if previous.items_max != limits.items_max {
+                    // This limits every range query. Returning early fires all watches.
+                    return KvReply::LimitsSet;
+                }
+                KvReply::LimitsSet
+            }
+        };
+
+        at.unchanged(); // Only the keys reported above have changed.
+        reply
     }
 }
 
@@ -133,14 +187,7 @@ impl Kv {
     /// Returns whether `key` satisfies `expect`.
     #[must_use]
     pub fn holds(&self, key: &Bytes, expect: &Expect) -> bool {
-        let item = self.items.get(key);
-        match expect {
-            Expect::Absent => item.is_none(),
-            Expect::Present => item.is_some(),
-            Expect::Version(version) => item.is_some_and(|item| item.version == *version),
-            Expect::Modified(index) => item.is_some_and(|item| item.modified == *index),
-            Expect::Value(value) => item.is_some_and(|item| item.value == *value),
-        }
+        satisfies(self.items.get(key), expect)
     }
 
     /// Validates one change. A command applies none of its changes unless all are valid.
@@ -158,14 +205,14 @@ impl Kv {
         if ephemeral && at.session.is_none() { Err(KvRefusal::NeedsSession) } else { Ok(()) }
     }
 
-    fn change(&mut self, at: &Applying, change: Change) -> Changed {
+    fn change(&mut self, at: &Applying, change: Change, on_replaced: OnReplaced<'_>) -> Changed {
         match change {
             Change::Put { key, value, meta, ephemeral } => {
                 at.wrote(&key);
                 let owner = if ephemeral { at.session } else { None };
                 let index = at.index;
-                // Cloning the key may allocate, so do it only if ownership may need updating.
-                let key_copy = (owner.is_some() || !self.owned.is_empty()).then(|| key.clone());
+                // Cloning the key may allocate, so do it only for the index of ephemeral keys.
+                let owned = owner.map(|owner| (owner, key.clone()));
                 let key_bytes = key.len();
                 let added = value_bytes(&value, &meta).saturating_add(key_bytes as u64);
 
@@ -178,49 +225,38 @@ impl Kv {
                     owner,
                 });
 
-                let freed = old.as_ref().map_or(0, |old| item_bytes(key_bytes, old));
-                self.data_bytes = self.data_bytes.saturating_add(added).saturating_sub(freed);
-                if let Some(key_copy) = key_copy {
-                    self.update_owner(&key_copy, old.as_ref().and_then(|old| old.owner), owner);
-                }
+                self.data_bytes = self.data_bytes.saturating_add(added);
+                let previous = old.map(|(key, old)| self.forget(key, old, on_replaced));
+                self.owned.extend(owned);
 
-                let previous = old.map(|old| old.version);
                 let version = previous.unwrap_or(0).saturating_add(1);
                 Changed::Put { previous, version, modified: index }
             }
             Change::Delete(key) => {
-                let old = self.remove(&key);
-                if let Some(old) = &old {
+                let previous = self.items.remove(&key).map(|old| {
                     at.removed(&key);
-                    self.update_owner(&key, old.owner, None);
-                }
-                Changed::Deleted { previous: old.map(|old| old.version) }
+                    self.forget(key, old, on_replaced)
+                });
+                Changed::Deleted { previous }
             }
         }
     }
 
-    fn remove(&mut self, key: &Bytes) -> Option<Item> {
-        let old = self.items.remove(key)?;
+    /// Updates the derived fields for an item that has left `items`, and returns its version.
+    fn forget(&mut self, key: Bytes, old: Item, on_replaced: OnReplaced<'_>) -> u64 {
         self.data_bytes = self.data_bytes.saturating_sub(item_bytes(key.len(), &old));
-        Some(old)
+        if let Some(owner) = old.owner {
+            self.owned.remove(&(owner, key.clone()));
+        }
+
+        let version = old.version;
+        on_replaced(key, old);
+        version
     }
 
-    fn update_owner(&mut self, key: &Bytes, former: Option<SessionId>, owner: Option<SessionId>) {
-        if former == owner {
-            return;
-        }
-
-        if let Some(former) = former {
-            self.owned.remove(&(former, key.clone()));
-        }
-        if let Some(owner) = owner {
-            self.owned.insert((owner, key.clone()));
-        }
-    }
-
-    fn set(&mut self, at: &Applying, change: Change) -> KvReply {
+    fn set(&mut self, at: &Applying, change: Change, on_replaced: OnReplaced<'_>) -> KvReply {
         match self.validate(at, &change) {
-            Ok(()) => KvReply::Done(self.change(at, change)),
+            Ok(()) => KvReply::Done(self.change(at, change, on_replaced)),
             Err(why) => KvReply::Refused(why),
         }
     }
@@ -231,6 +267,7 @@ impl Kv {
         guards: &[Guard],
         then: Vec<Change>,
         otherwise: Vec<Change>,
+        on_replaced: OnReplaced<'_>,
     ) -> KvReply {
         let count = guards.len().saturating_add(then.len()).saturating_add(otherwise.len());
         if count as u64 > self.limits.items_max {
@@ -245,7 +282,7 @@ impl Kv {
 
         let mut changed = Vec::with_capacity(branch.len());
         for change in branch {
-            changed.push(self.change(at, change));
+            changed.push(self.change(at, change, on_replaced));
         }
         KvReply::Transacted { held, changed }
     }
@@ -269,31 +306,7 @@ impl Machine for Kv {
     const ENCODING: Encoding = Encoding::Postcard;
 
     fn apply(&mut self, at: &Applying, command: KvCommand) -> KvReply {
-        let reply = match command {
-            KvCommand::Set(change) => self.set(at, change),
-            KvCommand::Cas { expect, change } => {
-                if self.holds(change.key(), &expect) {
-                    self.set(at, change)
-                } else {
-                    let item = self.items.get(change.key());
-                    KvReply::Mismatch { current: item.map(|item| (item.version, item.modified)) }
-                }
-            }
-            KvCommand::Transact { guards, then, otherwise } => {
-                self.transact(at, &guards, then, otherwise)
-            }
-            KvCommand::SetLimits(limits) => {
-                let previous = core::mem::replace(&mut self.limits, limits);
-                if previous.items_max != limits.items_max {
-                    // This limits every range query. Returning early fires all watches.
-                    return KvReply::LimitsSet;
-                }
-                KvReply::LimitsSet
-            }
-        };
-
-        at.unchanged(); // Only the keys reported above have changed.
-        reply
+        self.apply_with(at, command, &mut |_, _| {})
     }
 
     fn query(&self, query: KvQuery) -> KvAnswer {
@@ -316,7 +329,9 @@ impl Machine for Kv {
             && owner == session
         {
             at.removed(&key);
-            self.remove(&key);
+            if let Some(old) = self.items.remove(&key) {
+                self.data_bytes = self.data_bytes.saturating_sub(item_bytes(key.len(), &old));
+            }
             self.owned.remove(&(owner, key));
         }
         at.unchanged();

@@ -83,19 +83,22 @@ fn apply(
     at: &Applying,
     command: KvCommand,
 ) -> DiskResult<KvReply> {
-    let keys = keys_of(&command, limits);
-    let mut before = Pages::default();
-    for (key, item) in tables.get_many(keys.iter().cloned())? {
-        before.insert(key, item);
+    let mut items = Pages::default();
+    let mut before = Vec::new();
+    for key in keys_of(&command, limits) {
+        let old = tables.get(&key)?;
+        if let Some(old) = &old {
+            items.insert(key.clone(), old.clone());
+        }
+        before.push((key, old));
     }
 
-    let mut kv = Kv::from_items(before.clone(), limits);
+    let mut kv = Kv::from_items(items, limits);
     let reply = kv.apply(at, command);
 
-    for key in keys {
-        let old = before.get(&key);
+    for (key, old) in before {
         let new = kv.get(&key);
-        if new != old {
+        if new != old.as_ref() {
             tables.replace(&key, old.and_then(|old| old.owner), new)?;
         }
     }
