@@ -125,6 +125,8 @@ pub(in crate::engine) struct Extension {
     pub(in crate::engine) first_disk: Incarnation,
     /// The terms on which the cluster adopts the rules, if all its initial members have known them.
     pub(in crate::engine) founding: Option<Adoption>,
+    /// If the cluster is older than its catalogue, the hosts that cannot have lost an unlisted group.
+    pub(in crate::engine) listed_hosts: Option<Vec<NodeId>>,
 }
 
 /// Orders the greetings of one run of a server, which can overtake each other on its two connections.
@@ -449,14 +451,14 @@ mod tests {
     }
 
     #[test]
-    fn a_greeting_is_that_of_0_2_0_with_one_more_field() {
+    fn a_greeting_is_that_of_0_2_0_with_two_more_fields() {
         let limits = LinkLimits { frame_bytes_max: 8, timeout_ns: 9 };
         let extension = Extension { cluster: ClusterId(7), limits, ..Extension::default() };
         let greeting = Greeting { hello: hello(), extension };
         let older = [HELLO, FIRST_FIELDS, FIELDS_OF_0_2_0].concat();
 
         let handshake = greeting.handshake();
-        assert_eq!(split(&handshake[PREFACE.len()..]).1, [&older[..], &[0]].concat());
+        assert_eq!(split(&handshake[PREFACE.len()..]).1, [&older[..], &[0, 0]].concat());
         assert_eq!(Greeting::decode(&older).as_ref(), Some(&greeting));
 
         let update = Control::decode(&[&[GREETING], &older[..]].concat());

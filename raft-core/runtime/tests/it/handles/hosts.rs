@@ -1,8 +1,12 @@
 //! Hosts of named groups in this process.
 
+use std::{fs, sync::Arc};
+
+use raft_core::{Entry, GroupId, LogIndex, LogPosition};
 use raft_runtime::{
     Config, ConfigAction, ConfigChange, GroupConfig, GroupInfo, GroupStatus, Handle, Health,
     ReadLevel, Role, Runtime,
+    store::{Files, OpenStore, Opening, OsFs, Store},
 };
 
 use crate::{
@@ -47,8 +51,16 @@ impl Hosts {
     /// Stops a host, corrupts its data directory, and starts it again.
     pub(crate) fn damage(&mut self, id: u64) {
         self.stop(id);
-        std::fs::write(self.data(id).join("MANIFEST"), "corrupt").unwrap();
+        fs::write(self.data(id).join("MANIFEST"), "corrupt").unwrap();
         self.run(id);
+    }
+
+    /// Opens the log of a stopped host.
+    pub(crate) fn open_store(&self, id: u64) -> Box<dyn Store> {
+        let format = fs::read_to_string(self.data(id).join("FORMAT")).unwrap();
+        let directory_id = u64::from_str_radix(format.split(' ').nth(3).unwrap(), 16).unwrap();
+        let files = Arc::new(OsFs::new(self.data(id)).unwrap());
+        Files.open(&Opening::new(files, directory_id, false)).unwrap()
     }
 
     pub(crate) fn has_health(&self, id: u64, health: Health) -> bool {
@@ -121,6 +133,11 @@ impl Hosts {
     pub(crate) fn group_leader(&self) -> Option<u64> {
         self.ids().find(|id| self.groups(*id)[0].role == Some(Role::Leader))
     }
+}
+
+pub(crate) fn stored_entries(store: &mut dyn Store, group: GroupId) -> Vec<(LogPosition, Entry)> {
+    let entries = store.read(group, LogIndex(1), LogIndex(u64::MAX), u64::MAX).unwrap();
+    entries.iter().map(|stored| (stored.position, stored.entry.clone())).collect()
 }
 
 /// Writes in a session that cannot expire on a busy host, and does not keep the group awake.

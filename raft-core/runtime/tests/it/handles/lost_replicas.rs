@@ -1,10 +1,15 @@
 //! Named groups on hosts whose data is damaged.
 
-use std::{fs, sync::mpsc, time::Duration};
+use std::{
+    fs,
+    sync::{Once, mpsc},
+    time::Duration,
+};
 
-use raft_runtime::{GroupConfig, Health, NodeId, ReadLevel};
+use raft_core::EntryKind;
+use raft_runtime::{Config, Error, GroupConfig, Handle, Health, NodeId, ReadLevel, store::Update};
 
-use super::hosts::{Hosts, local_total, with_snapshots, write_and_close};
+use super::hosts::{Hosts, local_total, stored_entries, with_snapshots, write_and_close};
 use crate::{
     harness::{LONG_TIMEOUT, SHORT_TIMEOUT, until},
     machines::{
@@ -153,6 +158,75 @@ fn a_replica_that_is_being_opened_when_its_host_finds_damage_is_rebuilt() {
     drop(resume);
 
     until(|| replica.admin().transfer_to(3).wait().is_ok());
+}
+
+/// Opens a stored replica on host 3, whose log rots after the replica has loaded its journal and before
+/// it checks its first command. `rot` gets the segment, and the offset of that command's last byte.
+fn open_while_log_rots(
+    configure: fn(Config) -> Config,
+    rot: fn(&mut [u8], usize),
+) -> (Hosts, Handle<Hooked>) {
+    let mut hosts = Hosts::start_virtual(3, configure);
+    let replicas = [1, 2, 3].map(|id| hosts.host(id).group("a", Hooked::default()).unwrap());
+    replicas[2].write(()).wait().unwrap();
+    replicas[2].read(()).wait().unwrap();
+    hosts.stop(3);
+
+    let mut store = hosts.open_store(3);
+    let mut keys = store.groups().unwrap();
+    keys.sort_unstable();
+    let mut log = stored_entries(store.as_mut(), keys[1]).into_iter().map(|(_, entry)| entry);
+    let command = log.find(|entry| entry.kind == EntryKind::COMMAND).unwrap().payload;
+
+    // A record that ends after the name has no types, so the next opening checks every command.
+    let mut record = Update::new(keys[2]);
+    record.state = Some(b"\x01a"[..].into());
+    store.save(&[record]).unwrap();
+    store.close().unwrap();
+    drop(store);
+
+    let mut paths = hosts.data(3).read_dir().unwrap().map(|file| file.unwrap().path());
+    let segment = paths.find(|path| path.to_string_lossy().contains("/journal-")).unwrap();
+    let once = Once::new();
+    let machine = Hooked::in_serialize(move || {
+        once.call_once(|| {
+            let mut bytes = fs::read(&segment).unwrap();
+            let at = bytes.windows(command.len()).position(|found| found == command).unwrap();
+            rot(&mut bytes, at + command.len() - 1);
+            fs::write(&segment, bytes).unwrap();
+        });
+    });
+
+    hosts.run(3);
+    hosts.await_ready();
+    let replica = hosts.host(3).group("a", machine).unwrap();
+    (hosts, replica)
+}
+
+#[test]
+fn a_replica_that_finds_the_log_corrupt_while_it_opens_is_rebuilt_with_its_host() {
+    let (hosts, replica) = open_while_log_rots(|config| config, |bytes, at| bytes[..at].fill(1));
+
+    until(|| hosts.was_rebuilt(3) && hosts.has_health(3, Health::Ready));
+    until(|| replica.admin().transfer_to(3).wait().is_ok());
+}
+
+#[test]
+fn a_replica_that_finds_the_log_corrupt_while_it_opens_stops_a_host_without_repair() {
+    let (hosts, _replica) = open_while_log_rots(Config::no_repair, |bytes, at| bytes[..at].fill(1));
+
+    // The scrub would find the damage only later.
+    let result = hosts.host(3).stopped().timeout(SHORT_TIMEOUT).wait();
+    assert!(matches!(&result, Err(Error::Store(error)) if error.is_corruption()), "{result:?}");
+}
+
+#[test]
+fn a_replica_that_finds_an_entry_corrupt_while_it_opens_fetches_only_that_entry() {
+    let (hosts, replica) = open_while_log_rots(|config| config, |bytes, at| bytes[at] ^= 1);
+
+    until(|| replica.admin().transfer_to(3).wait().is_ok());
+    replica.write(()).wait().unwrap();
+    assert!(!hosts.was_rebuilt(3));
 }
 
 #[test]

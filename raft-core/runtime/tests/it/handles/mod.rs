@@ -16,6 +16,7 @@ mod joining;
 mod lost_replicas;
 mod machine_types;
 mod matrix;
+mod older_clusters;
 mod owners;
 mod recovery;
 mod removals;

@@ -97,6 +97,12 @@ impl Peers {
         self.peers.iter().filter_map(|(node, peer)| Some((*node, peer.greeting.as_ref()?)))
     }
 
+    /// Returns whether this server needs `node`, but has neither reached it nor failed to.
+    pub(in crate::engine::host) fn awaits_first_dial(&self, node: NodeId) -> bool {
+        let is_untried = |peer: &Peer| peer.greeting.is_none() && peer.failures == 0;
+        self.peers.get(&node).is_some_and(|peer| peer.is_needed && is_untried(peer))
+    }
+
     /// Returns whether a connection with `node` has opened since `time`, as it does after a restart.
     pub(in crate::engine::host) fn has_connected_since(&self, node: NodeId, time: Instant) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.opened_at >= time)

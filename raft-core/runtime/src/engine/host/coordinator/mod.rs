@@ -20,6 +20,8 @@ mod refresh;
 mod replacement;
 mod start;
 
+use std::{collections::BTreeSet, mem};
+
 use raft_core::{GroupId, Incarnation, Instant, Node, NodeId, Term};
 
 use super::{
@@ -126,7 +128,7 @@ impl Host {
             is_stand_in: self.repair.is_stand_in(),
             is_repairing: self.is_repairing(),
             awaits_addition: self.record.is_joining && !self.record.was_added,
-            has_listed_groups: self.record.has_listed_groups(),
+            may_have_unlisted_groups: self.record.may_have_unlisted_groups(self.node().id()),
         };
         Dispatch::new(&mut self.groups, host, self.resources.lend(now, network))
     }
@@ -317,20 +319,34 @@ impl Host {
 
     fn run_named(&mut self, now: Instant, network: &mut Network) {
         let batch = self.dispatch(now, network).run_named();
-        let is_pending = self.record.has_sole_voter || !self.record.has_listed_groups();
-        if is_pending
-            && let Some(named) = self.groups.named()
-            && named.has_registered(self.node().id())
-        {
-            let has_registered = self.record.has_registered || !named.is_repaired();
-            self.needs_refresh |=
-                self.record.has_sole_voter || has_registered != self.record.has_registered;
-            self.record.has_sole_voter = false;
-            self.record.has_registered = has_registered;
+        // A cluster with `founding` terms has had its catalogue from the start.
+        if self.record.founding.is_none() {
+            self.record_registration();
         }
 
         if let Some(batch) = batch {
             self.proposals.propose_batch(now, &mut self.groups, batch);
+        }
+    }
+
+    /// Records that the cluster is older than its catalogue, and then that this host has registered. A
+    /// complete catalogue shows neither its age, nor whether a host was repaired before it registered.
+    fn record_registration(&mut self) {
+        let me = self.node().id();
+        let Some(named) = self.groups.named() else { return };
+        let HostRecord { listed_hosts, has_sole_voter, .. } = &mut self.record;
+
+        if listed_hosts.is_none() && named.awaits_registrations() {
+            *listed_hosts = Some(BTreeSet::new());
+            self.needs_refresh = true;
+        }
+        if named.has_registered(me) {
+            self.needs_refresh |= mem::take(has_sole_voter);
+            if let Some(listed) = listed_hosts
+                && !named.is_repaired()
+            {
+                self.needs_refresh |= listed.insert(me);
+            }
         }
     }
 
@@ -378,7 +394,11 @@ impl Host {
     fn on_disk_result(&mut self, now: Instant, network: &mut Network, result: DiskResult) {
         match result {
             Ok(DiskDone::Replaced(group)) => self.on_replaced(now, group),
-            Ok(DiskDone::Named(done)) => self.dispatch(now, network).on_named_done(done),
+            Ok(DiskDone::Named(done)) => {
+                if let Err(error) = self.dispatch(now, network).on_named_done(done) {
+                    self.failure.get_or_insert(error);
+                }
+            }
             Ok(_) if self.has_ended() => {}
             Ok(done) => self.on_disk_done(now, network, done),
             // The deletion of the directory may first have shown as a missing file.

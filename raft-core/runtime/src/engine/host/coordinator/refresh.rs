@@ -74,6 +74,7 @@ impl Host {
         let members = self.node().configuration_in_force_ref().members();
         self.choose_peers(now, network, &members);
         self.offer_rules(&members);
+        self.record.learn_listed_hosts(self.groups.main.node(), &members, &self.resources.peers);
         self.save_record(&members);
         self.replicate_addresses(now);
 
@@ -222,6 +223,7 @@ impl Host {
             may_enter: self.may_enter && self.is_repairing(),
             first_disk: self.record.first_disk.unwrap_or_default(),
             founding: self.record.founding,
+            listed_hosts: self.record.listed_hosts.clone().map(Vec::from_iter),
         };
         Greeting { hello, extension }
     }

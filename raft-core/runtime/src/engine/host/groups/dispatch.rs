@@ -17,6 +17,7 @@ use super::{
     table::{TRANSFERS_MAX, Table},
 };
 use crate::{
+    Result,
     engine::{
         ConnectionId, Defence,
         catalogue::Batch,
@@ -48,8 +49,8 @@ pub(in crate::engine::host) struct HostState {
     pub(in crate::engine::host) is_stand_in: bool,
     pub(in crate::engine::host) is_repairing: bool,
     pub(in crate::engine::host) awaits_addition: bool,
-    /// Whether the catalogue is known to list every group that this host has lost.
-    pub(in crate::engine::host) has_listed_groups: bool,
+    /// Whether this host may have had groups that the catalogue has never listed.
+    pub(in crate::engine::host) may_have_unlisted_groups: bool,
 }
 
 /// A consequence of a signal that only the host can carry out.
@@ -122,14 +123,18 @@ impl<'a> Dispatch<'a> {
         io.send_batch()
     }
 
-    pub(in crate::engine::host) fn on_named_done(&mut self, NamedDone(done): NamedDone) {
+    pub(in crate::engine::host) fn on_named_done(
+        &mut self,
+        NamedDone(done): NamedDone,
+    ) -> Result<()> {
         if let Some((table, mut io)) = self.named() {
-            table.on_done(done, &mut io);
+            table.on_done(done, &mut io)?;
         } else if let Some(named) = &mut self.groups.named
             && let Done::Started(id, started) = done
         {
             named.on_started_late(id, *started);
         }
+        Ok(())
     }
 
     /// Arranges for a new snapshot of the group `id` if the corrupt `file` holds its newest one.

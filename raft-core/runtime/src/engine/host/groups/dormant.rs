@@ -83,15 +83,17 @@ pub(super) struct Started {
 
 pub(super) type StartResult = Result<Started, NotStarted>;
 
-pub(super) struct NotStarted {
-    pub(super) error: Error,
-    /// The state machine, if the log has failed it and a repair of the host could start it again.
-    pub(super) machine: Option<Box<dyn Dormant>>,
+pub(super) enum NotStarted {
+    /// The failure concerns only this replica.
+    Replica(Error),
+    /// The log, which all groups share, has failed. The state machine is there if a repair of the host
+    /// could start it again.
+    Log(Error, Option<Box<dyn Dormant>>),
 }
 
 impl<E: Into<Error>> From<E> for NotStarted {
     fn from(error: E) -> Self {
-        Self { error: error.into(), machine: None }
+        Self::Replica(error.into())
     }
 }
 
@@ -159,8 +161,9 @@ impl<F: Format + Replicated + Send> Dormant for Typed<F> {
             Ok(checked) => checked,
             Err(error) if has_log_failed && starting.may_restart && initial.is_some() => {
                 let typed = Self { machine: machine.into_machine(), loopback, initial };
-                return Err(NotStarted { error: error.into(), machine: Some(Box::new(typed)) });
+                return Err(NotStarted::Log(error.into(), Some(Box::new(typed))));
             }
+            Err(error) if has_log_failed => return Err(NotStarted::Log(error.into(), None)),
             Err(error) => return Err(error.into()),
         };
         check_loaded(&machine, &schema)?;

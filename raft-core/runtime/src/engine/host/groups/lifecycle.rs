@@ -262,10 +262,10 @@ impl Entry {
 
     /// Drops a replica outside the engine, because freeing a large state or closing a database can
     /// take seconds.
-    pub(super) fn drop_in_pool(
+    fn drop_in_pool(
         &mut self,
         id: GroupId,
-        replica: impl Send + 'static,
+        replica: Box<dyn Group>,
         final_state: Option<FinalStateJob>,
         io: &mut Io<'_>,
     ) {
@@ -405,14 +405,14 @@ impl Table {
         self.touch(id).expect("the entry has just been inserted")
     }
 
-    pub(super) fn on_done(&mut self, done: Done, io: &mut Io<'_>) {
+    pub(super) fn on_done(&mut self, done: Done, io: &mut Io<'_>) -> Result<()> {
         match done {
             Done::Loaded(journals) => {
                 for (id, journal) in journals {
                     self.on_loaded(id, journal, io);
                 }
             }
-            Done::Started(id, started) => self.on_started(id, *started, io),
+            Done::Started(id, started) => self.on_started(id, *started, io)?,
             Done::Dropped(id, final_state) => self.on_dropped(id, final_state, io),
             Done::Restaged(id, seed) => {
                 if let Some(member) = self.on_finished(id) {
@@ -430,6 +430,7 @@ impl Table {
                 }
             }
         }
+        Ok(())
     }
 
     /// Records that a job of the replica `id` has finished, and returns the replica if it runs.

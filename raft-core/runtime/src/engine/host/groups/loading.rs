@@ -18,6 +18,7 @@ use super::{
     table::Table,
 };
 use crate::{
+    Result,
     boundary::contain,
     engine::{Level, Queue, host::repair::damaged_server::blank_disk},
     error::loading_panicked,
@@ -175,19 +176,26 @@ impl Table {
         });
     }
 
-    pub(super) fn on_started(&mut self, id: GroupId, started: StartResult, io: &mut Io<'_>) {
+    /// Fails if the log has failed, which ends the host like any other read of it.
+    pub(super) fn on_started(
+        &mut self,
+        id: GroupId,
+        started: StartResult,
+        io: &mut Io<'_>,
+    ) -> Result<()> {
         assert!(self.loading > 0, "only a replica that is being loaded can start");
         self.loading -= 1;
         self.touch(id);
-        let Some(entry) = self.entries.get_mut(&id) else { return };
+        let Some(entry) = self.entries.get_mut(&id) else { return Ok(()) };
         let Started { mut group, boot, types, predecessors, seed, release } = match started {
             Ok(started) => started,
-            Err(NotStarted { error, machine }) => {
-                if let Some(machine) = machine {
-                    entry.drop_in_pool(id, machine, None, io);
-                }
+            Err(NotStarted::Replica(error)) => {
                 entry.stage = entry.ended(Err(error), io);
-                return;
+                return Ok(());
+            }
+            Err(NotStarted::Log(error, machine)) => {
+                entry.stage = NotStarted::Log(error.clone(), machine).into_stage();
+                return Err(error);
             }
         };
 
@@ -210,5 +218,6 @@ impl Table {
         });
         entry.release = release;
         entry.stage = Stage::Booting(group, Box::new(seed));
+        Ok(())
     }
 }

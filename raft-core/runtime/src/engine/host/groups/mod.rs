@@ -324,6 +324,12 @@ impl NamedGroups {
         self.shared.registrar.knows_rows_of(me)
     }
 
+    /// Returns whether the catalogue is known to wait for the registration of a host.
+    pub(super) fn awaits_registrations(&self) -> bool {
+        let registrar = &self.shared.registrar;
+        registrar.mode == Mode::Current && !registrar.read(Catalogue::is_complete)
+    }
+
     pub(super) const fn is_repaired(&self) -> bool {
         self.shared.is_repaired
     }

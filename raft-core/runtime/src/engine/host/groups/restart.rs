@@ -29,8 +29,7 @@ impl NamedGroups {
                 Stage::Booting(started.group, Box::new(started.seed))
             }
             // The host closes a damaged log without waiting for the replicas that still read it.
-            Err(NotStarted { machine: Some(machine), .. }) => Stage::Queued(machine),
-            Err(NotStarted { error, machine: None }) => Stage::Ended(Err(error)),
+            Err(failure) => failure.into_stage(),
         };
     }
 
@@ -59,6 +58,16 @@ impl NamedGroups {
                     entry.finish(&Err(Error::Unknown(reason.into())));
                 }
             }
+        }
+    }
+}
+
+impl NotStarted {
+    /// Returns the stage in which the replica waits for the repair of its host.
+    pub(super) fn into_stage(self) -> Stage {
+        match self {
+            Self::Log(_, Some(machine)) => Stage::Queued(machine),
+            Self::Log(error, None) | Self::Replica(error) => Stage::Ended(Err(error)),
         }
     }
 }

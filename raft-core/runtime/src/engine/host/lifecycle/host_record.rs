@@ -1,6 +1,6 @@
 //! The host's own record in its data directory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use raft_core::{
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     engine::{
         group::Conflict,
-        host::Replaced,
+        host::{Replaced, connections::peers::Peers},
         network::{
             frame::{ConfiguredTimeouts, Seat},
             removal::{self, PendingRemovals, Removal, RemovalExtension},
@@ -89,8 +89,9 @@ pub(in crate::engine::host) struct HostRecord {
     /// The latest addresses to join that are known to have led to this node's cluster.
     pub(in crate::engine::host) join_addresses: Option<Vec<String>>,
     pub(in crate::engine::host) conflict: Option<Conflict>,
-    /// Whether the catalogue has listed this host's replicas at a time without `damaged.` files.
-    pub(in crate::engine::host) has_registered: bool,
+    /// `None` unless the cluster is known to be older than its catalogue. Then, the hosts whose replicas the
+    /// catalogue has listed at a time when they had no `damaged.` files.
+    pub(in crate::engine::host) listed_hosts: Option<BTreeSet<NodeId>>,
 }
 
 /// The durable state of a repair that is not complete.
@@ -128,10 +129,34 @@ impl HostRecord {
         !self.addresses.is_empty() && !has_claim
     }
 
-    /// Returns whether the catalogue is known to list every named group that this host could lose. A
-    /// cluster with `founding` terms has had its catalogue from the start.
-    pub(in crate::engine::host) const fn has_listed_groups(&self) -> bool {
-        self.founding.is_some() || self.has_registered
+    /// Returns whether the host `me` may have had named groups that the catalogue has never listed.
+    pub(in crate::engine::host) fn may_have_unlisted_groups(&self, me: NodeId) -> bool {
+        self.listed_hosts.as_ref().is_some_and(|listed| !listed.contains(&me))
+    }
+
+    /// Adds the `listed_hosts` of the `peers`, and forgets the hosts that have left the `members`.
+    ///
+    /// The catalogue cannot hold this set, because a replica of 0.2.0 must arrive at the same state.
+    pub(in crate::engine::host) fn learn_listed_hosts(
+        &mut self,
+        node: &Node,
+        members: &[NodeId],
+        peers: &Peers,
+    ) {
+        for (_, greeting) in peers.connected() {
+            if greeting.cluster_id() == Some(node.origin().cluster)
+                && let Some(theirs) = &greeting.extension.listed_hosts
+            {
+                self.listed_hosts.get_or_insert_default().extend(theirs);
+            }
+        }
+
+        // A repair removes a host for a moment.
+        if let Some(listed) = &mut self.listed_hosts {
+            listed.retain(|host| {
+                *host == node.id() || members.contains(host) || self.seats.contains_key(host)
+            });
+        }
     }
 
     /// Returns whether this node is a voter with at most one other member, so that every quorum needs it.

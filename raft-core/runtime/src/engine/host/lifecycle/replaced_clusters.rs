@@ -49,13 +49,13 @@ impl Replaced {
         former: raft_core::Incarnation,
     ) -> bytes::Bytes {
         let record = record.and_then(HostRecord::decode).unwrap_or_default();
-        let has_registered = record.has_listed_groups();
         let HostRecord {
             mut addresses,
             replicates_addresses,
             mut replaced,
             removals,
             incarnations,
+            listed_hosts,
             ..
         } = record;
 
@@ -71,7 +71,7 @@ impl Replaced {
             replaced,
             removals,
             incarnations,
-            has_registered,
+            listed_hosts,
             ..Default::default()
         };
         record.add_incarnation(former);

@@ -75,9 +75,17 @@ impl Member {
         if self.config.start != Start::Bootstrap || !plan.members.contains(&me) {
             return Ok(());
         }
-        if plan.backup_id.is_none() && io.may_have_lost_unknown_groups() {
-            // Until the catalogue is complete, another host may still register the group.
-            return if is_complete { Err(may_be_lost(&self.config.name)) } else { Ok(()) };
+        // A repaired host may have set aside the only replica of a group that is older than the catalogue.
+        // Withholding its registration would not protect that group, because the repair removes the host
+        // for a moment, and the catalogue is then complete without it.
+        if plan.backup_id.is_none() && io.shared.is_repaired {
+            // Another host may still register the group, or report what this one has missed or lost.
+            let hosts = io.hosts.configuration_in_force_ref().members();
+            if !is_complete || hosts.into_iter().any(|host| io.peers.awaits_first_dial(host)) {
+                return Ok(());
+            } else if io.host.may_have_unlisted_groups {
+                return Err(may_be_lost(&self.config.name));
+            }
         }
 
         if is_new_round && let Some(row) = row {
@@ -131,16 +139,6 @@ impl Member {
             self.on_message(request, io);
         }
         Ok(())
-    }
-}
-
-impl Io<'_> {
-    /// Returns whether the files that a repair has set aside may have a group that the catalogue lacks.
-    ///
-    /// Withholding the registration of such a host would not protect its groups, because the repair
-    /// removes the host for a moment, and the catalogue is then complete without it.
-    const fn may_have_lost_unknown_groups(&self) -> bool {
-        self.shared.is_repaired && !self.host.has_listed_groups
     }
 }
 
