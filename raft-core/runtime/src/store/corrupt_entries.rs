@@ -50,10 +50,14 @@ impl Storage {
         group: GroupId,
         mut first: LogIndex,
     ) -> Result<Entries, StoreError> {
-        while let Some(corrupt) = found_at(self.store()?, group, first) {
-            first = corrupt.last.next();
+        loop {
+            // The read itself may be the first to find the damage.
+            let entries = self.read_from(group, first);
+            match found_at(self.store()?, group, first) {
+                Some(corrupt) => first = corrupt.last.next(),
+                None => return entries,
+            }
         }
-        self.read_from(group, first)
     }
 
     /// Reads entries for a peer whose own are corrupt. Returns `None` if the first is corrupt here too.
