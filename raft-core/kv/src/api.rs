@@ -121,6 +121,11 @@ pub(crate) fn parse_ttl(text: &str) -> Result<u64, String> {
     }
 }
 
+/// Parses the maximum number of keys in a list.
+pub(crate) fn parse_limit(text: &str) -> Result<u64, &'static str> {
+    text.parse().ok().filter(|limit| *limit > 0).ok_or("use a whole number above 0")
+}
+
 /// The state in which [`Api::stored_outcome`] searches.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OutcomeSource {

@@ -25,7 +25,7 @@ impl Group {
         let backup =
             Maintenance::new().cluster(&self.cluster).backup(data, file, Keyspace::default())?;
         print_success(format!(
-            "{} bytes in {}, up to entry {}; writes that had not reached {} are missing",
+            "{} bytes of state in {}, up to entry {}; writes that had not reached {} are missing",
             backup.size_bytes,
             printable(file),
             backup.index,

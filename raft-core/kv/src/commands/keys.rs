@@ -15,7 +15,7 @@ use raft_core::rsm::machines::{Changed, KvReply};
 
 use super::{Group, Trouble, bytes_of, exit_code, output, print, print_change, printable, stream};
 use crate::{
-    api::{Api, VALUE_BYTES_MAX, parse_ttl},
+    api::{Api, VALUE_BYTES_MAX, parse_limit, parse_ttl},
     event_id::EventId,
     json::{self, Conditions},
     machine::{Keys, Listing, Operation, Outcome, Page, Request, Transaction},
@@ -152,7 +152,7 @@ pub struct List {
     #[arg(long, value_name = "KEY")]
     to: Option<OsString>,
     /// Print at most this number of keys
-    #[arg(long)]
+    #[arg(long, value_parser = parse_limit)]
     limit: Option<u64>,
     /// Leave the values out
     #[arg(long)]

@@ -28,7 +28,7 @@ use super::{
     watch::watch,
 };
 use crate::{
-    api::{Api, Failure, OutcomeSource, VALUE_BYTES_MAX, parse_ttl, unexpected},
+    api::{Api, Failure, OutcomeSource, VALUE_BYTES_MAX, parse_limit, parse_ttl, unexpected},
     event_id::EventId,
     json::{self, Conditions},
     machine::{Listing, Operation, Outcome, Position, Transaction},
@@ -192,9 +192,7 @@ async fn list(State(shared): Context, uri: Uri) -> Reply {
     let token = token.filter(|bytes| !bytes.is_empty()).map(|bytes| PageToken::parse(bytes.into()));
     let token = token.map(|token| token.ok_or(Failure::ListExpired)).transpose()?;
     let (start, page_start) = token.map(|token| (token.start, token.key)).unzip();
-    let limit = parameters.parsed("limit", |text| {
-        text.parse().ok().filter(|limit| *limit > 0).ok_or("use a whole number above 0")
-    })?;
+    let limit = parameters.parsed("limit", parse_limit)?;
     let keys_only = parameters.flag("keys_only")?;
 
     let from = parameters.bytes("from").into_iter().chain(page_start).max();

@@ -39,6 +39,12 @@ fn check(result: Exit, expected: i32, words: &[&str]) {
     assert!(code == expected && words.iter().all(|word| text.contains(word)), "{code}: {text}");
 }
 
+#[test]
+fn a_list_of_no_keys_is_rejected() {
+    let group = Group::start(1);
+    check(group.kv(&["list", "--limit", "0"]), 2, &["use a whole number above 0"]);
+}
+
 /// The command's descendants are killed too.
 #[test]
 fn a_command_whose_lock_may_be_lost_is_ended() {
@@ -213,7 +219,7 @@ fn a_failed_backup_keeps_the_earlier_one() {
     check(group.kv(&["put", "a", "a recognizable value"]), 0, &[]);
     let backup = group.dir.path().join("backup");
     let data = group.servers.data(NodeId(1));
-    check(group.kv(&["backup", "backup"]), 0, &["bytes in backup"]);
+    check(group.kv(&["backup", "backup"]), 0, &["bytes of state in backup"]);
     let earlier = fs::read(&backup).unwrap();
     let files = fs::read_dir(&group.dir).unwrap().count();
 

@@ -151,7 +151,7 @@ impl Console {
             error => error,
         })?;
 
-        print(&format!("{size_bytes} bytes in {}, up to entry {index}", file.display()))?;
+        print(&format!("{size_bytes} bytes of state in {}, up to entry {index}", file.display()))?;
         Ok(true)
     }
 

@@ -48,7 +48,7 @@ impl Backup {
 
 impl fmt::Display for Backup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} bytes, up to entry {}", self.size_bytes, self.index)
+        write!(f, "{} bytes of state, up to entry {}", self.size_bytes, self.index)
     }
 }
 
