@@ -29,6 +29,9 @@ const ABSENT_KEY: [&str; 19] = [
     "notfound",
 ];
 
+/// The words by which any other error may report that a key has no value.
+const MAYBE_ABSENT: [&str; 5] = ["notexist", "doesntexist", "nokey", "missing", "absent"];
+
 /// The words by which an error shows that a request or its reply did not arrive.
 const INTERRUPTED: [&str; 7] =
     ["timeout", "timedout", "deadline", "cancel", "connection", "unavailable", "leader"];
@@ -36,6 +39,11 @@ const INTERRUPTED: [&str; 7] =
 /// Returns whether the operation named `f` takes no argument and returns a value.
 pub(super) fn is_query(f: &str) -> bool {
     matches!(f, "read" | "get" | "dequeue")
+}
+
+/// Returns whether the operation named `f` replaces a value with its argument, which may be nil.
+pub(super) fn is_write(f: &str) -> bool {
+    matches!(f, "write" | "put")
 }
 
 /// Returns whether `value` is one that a serializer writes for a field that was never set.
@@ -81,8 +89,17 @@ pub(super) fn is_absence(error: &Datum) -> bool {
     *error == Datum::Int(404) || error.word().is_some_and(|word| is_among(word, &ABSENT_KEY))
 }
 
-/// Returns whether `error` reports that the request or its reply did not arrive.
-pub(super) fn is_interruption(error: &Datum) -> bool {
-    let plain: Vec<u8> = plain_name(&error.to_string()).collect();
-    INTERRUPTED.iter().any(|word| memchr::memmem::find(&plain, word.as_bytes()).is_some())
+/// Returns whether `error` can only report that a request for `key` or its reply did not arrive.
+/// For example, `key "leader" not found` may also report an absent key.
+pub(super) fn is_interruption(error: &Datum, key: &Datum) -> bool {
+    let text = error.to_string();
+    let plain_error: Vec<u8> = plain_name(&text).collect();
+    let plain_key: Vec<u8> = plain_name(&key.to_string()).collect();
+    let has = |plain: &[u8], word: &str| memchr::memmem::find(plain, word.as_bytes()).is_some();
+
+    let may_be_absence = ABSENT_KEY.iter().chain(&MAYBE_ABSENT).any(|word| has(&plain_error, word))
+        || text.split(|c: char| !c.is_ascii_alphanumeric()).any(|word| word == "404");
+    // An error may quote the key, so a word in the key shows nothing.
+    !may_be_absence
+        && INTERRUPTED.iter().any(|word| has(&plain_error, word) && !has(&plain_key, word))
 }

@@ -210,16 +210,11 @@ fn fill_names(events: &mut [Event]) {
 }
 
 /// Converts nil results of `get` to the empty string, which is the value of a key that was never
-/// written. Does nothing if the history also uses the empty string explicitly.
+/// written.
 fn missing_is_empty(events: &mut [Event]) {
-    let is_missing =
-        |event: &Event| event.kind == Kind::Ok && event.f == "get" && event.ret == Datum::Nil;
-    let empty = Datum::Text(String::new());
-    if events.iter().any(is_missing)
-        && events.iter().all(|event| event.arg != empty && event.ret != empty)
-    {
-        for event in events.iter_mut().filter(|event| is_missing(event)) {
-            event.ret = empty.clone();
+    for event in events {
+        if event.kind == Kind::Ok && event.f == "get" && event.ret == Datum::Nil {
+            event.ret = Datum::Text(String::new());
         }
     }
 }

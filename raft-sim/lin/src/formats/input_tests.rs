@@ -32,6 +32,10 @@ fn ignoring(name: &str) -> ReadOptions {
     ReadOptions { ignored_fields: vec![name.into()], ..ReadOptions::default() }
 }
 
+fn keyed(is_keyed: bool) -> ReadOptions {
+    ReadOptions { keyed: Some(is_keyed), ..ReadOptions::default() }
+}
+
 fn assuming(assumption: Assumption) -> ReadOptions {
     ReadOptions { assumptions: vec![assumption], ..ReadOptions::default() }
 }
@@ -141,6 +145,59 @@ fn a_write_of_nil_cannot_complete_with_a_value() {
     assert_rejected(&text, "line 2: the response contains 3");
 }
 
+/// Returns consecutive `events` of one client, such as `("ok", "read", "1")`, as EDN and as a
+/// `history.txt`.
+fn edn_and_txt(events: &[(&str, &str, &str)]) -> [String; 2] {
+    let mut texts = [String::new(), String::new()];
+    for (kind, f, value) in events {
+        texts[0] += &format!("{{:process 0 :type :{kind} :f :{f} :value {value}}}\n");
+        texts[1] += &format!("0\t:{kind}\t:{f}\t{value}\n");
+    }
+    texts
+}
+
+#[test]
+fn a_write_of_nil_cannot_time_out_with_a_value() {
+    let history = |call, end| edn_and_txt(&[("invoke", "write", call), ("info", "write", end)]);
+    for text in history("nil", "3") {
+        assert_rejected(&text, "line 2: this write was invoked with nil, but may have written 3");
+    }
+    for text in [history("nil", "nil"), history("nil", ":timed-out"), history("3", "3")].concat() {
+        assert!(is_valid(&text), "{text}");
+    }
+    for text in history("[0 nil]", "[0 3]") {
+        let error = check_with(&text, &FileOptions::default(), &keyed(true)).unwrap_err();
+        assert!(error.contains("may have written 3"), "{error}");
+    }
+    assert!(history("[0 nil]", "[0 nil]").iter().all(|text| is_valid_with(text, &keyed(true))));
+}
+
+#[test]
+fn an_absent_key_is_an_empty_object() {
+    for (write, value, read, result) in [
+        ("write", "1", "read", "1"),
+        ("add", "1", "read", "[1]"),
+        ("append", "1", "get", "[1]"),
+        ("append", r#""a""#, "get", r#""a""#),
+        ("enqueue", "1", "dequeue", "1"),
+    ] {
+        let write = operation(0, write, &format!(r#""key":"k","value":{value}"#), "");
+        let read = |result| operation(0, read, r#""key":"k""#, &format!(r#""value":{result}"#));
+        assert!(is_valid(&(read("null") + &write + &read(result))), "{write}");
+        assert!(!is_valid(&(write.clone() + &read("null") + &read(result))), "{write}");
+    }
+
+    let get = |result| operation(0, "get", r#""key":"k""#, &format!(r#""value":{result}"#));
+    let append = operation(0, "append", r#""key":"k","value":"a""#, "");
+    assert!(is_valid(&(get("null") + &get(r#""""#) + &append)));
+
+    let lost_empty_text = r#"{:process 0 :type :invoke :f :put :key "k" :value ""}
+                             {:process 0 :type :ok :f :put :key "k" :value ""}
+                             {:process 0 :type :invoke :f :get :key "k" :value nil}
+                             {:process 0 :type :ok :f :get :key "k" :value nil}"#;
+    assert!(!is_valid(lost_empty_text));
+}
+
 #[test]
 fn a_counter_that_is_absent_counts_as_0() {
     let history = |sum: &str| {
@@ -164,15 +221,15 @@ fn values_that_may_be_pairs_need_proof_or_a_flag() {
         let edn = converted(&history(&[write, proof]), Format::Edn).unwrap();
         assert!(edn.contains("MapEntry[0 3]"), "{edn}");
     }
-    for other in [":read :value nil", ":write :value 3"] {
+    for other in [":write :value [0 1 2]", ":write :value 3"] {
         let edn = converted(&history(&[write, other]), Format::Edn).unwrap();
         assert!(!edn.contains("MapEntry"), "{edn}");
     }
-    for other in [":write :value [1 nil]", ":cas :value [[0 1] [0 2]]"] {
+    for other in [":read :value nil", ":write :value [1 nil]", ":cas :value [[0 1] [0 2]]"] {
         assert_rejected(&history(&[write, other]), "pass --keyed if they have keys, or --whole");
     }
 
-    let whole = ReadOptions { keyed: Some(false), ..ReadOptions::default() };
+    let whole = keyed(false);
     let text = history(&[write]);
     convert(text.as_bytes(), &FileOptions::default(), &whole, Format::Json, &mut || false).unwrap();
 
@@ -180,6 +237,39 @@ fn values_that_may_be_pairs_need_proof_or_a_flag() {
         &history(&[":read :value [0 nil]", ":write :value 3"]),
         "line 2: this value is not a [key value] pair, but [0 nil] on line 1 is",
     );
+}
+
+#[test]
+fn a_read_that_is_invoked_with_nil_does_not_show_that_values_are_plain() {
+    for (write, read, result) in [("write", "read", "[7,1]"), ("enqueue", "dequeue", "[8,2]")] {
+        let writes = ["[7,1]", "[8,2]"].map(|pair| [("invoke", write, pair), ("ok", write, pair)]);
+        let events = [writes[0], writes[1], [("invoke", read, "nil"), ("ok", read, result)]];
+        let steps = [(write, "[7,1]", "{}"), (write, "[8,2]", "{}"), (read, "null", result)];
+
+        for text in edn_and_txt(&events.concat()).into_iter().chain([consecutive(&steps)]) {
+            assert_rejected(&text, "pass --keyed if they have keys, or --whole");
+            assert!(is_valid_with(&text, &keyed(true)), "{text}");
+            assert!(!is_valid_with(&text, &keyed(false)), "{text}");
+        }
+    }
+
+    let history = |result| consecutive(&[("write", "[7,1]", "{}"), ("read", "null", result)]);
+    assert!(!is_valid_with(&history("[7,2]"), &keyed(true)));
+    assert!(is_valid_with(&history(r#"{"Err":"timeout"}"#), &keyed(true)));
+    assert!(!is_valid(&history("[7,1,2]")));
+}
+
+#[test]
+fn a_keyed_operation_needs_exactly_one_key() {
+    let write = operation(0, "write", r#""value":[7,1]"#, "");
+    for (other, expected) in [
+        (operation(0, "read", "", r#""value":null"#), "line 3: neither this invocation nor"),
+        (operation(0, "write", r#""key":8,"value":[7,2]"#, ""), "line 3: [7 2] is not a [key"),
+    ] {
+        let text = write.clone() + &other;
+        let error = check_with(&text, &FileOptions::default(), &keyed(true)).unwrap_err();
+        assert!(error.contains(expected) && error.contains("pass --whole"), "{error}");
+    }
 }
 
 #[test]
@@ -390,16 +480,46 @@ fn an_error_for_an_absent_key_does_not_hide_a_lost_write() {
         assert!(!is_valid(&(put.clone() + &get(error, 5))), "{error}");
         assert!(is_valid(&(put.clone() + &get(error, 1))), "{error}");
     }
-    for error in ["get x: redis: nil", "key \"x\" not found", "E42"] {
+    for error in [
+        "get x: redis: nil",
+        "key \"x\" not found",
+        "E42",
+        "key \"leader\" not found",
+        "leader not found",
+        "connection-7 does not exist",
+        "GET /timeout: 404",
+        "get leader: redis: nil",
+    ] {
         let text = put.clone() + &get(error, 5);
         assert_rejected(&text, "pass --assume read-error-is-absent");
         assert!(!is_valid_with(&text, &assuming(Assumption::ReadErrorIsAbsent)), "{error}");
         assert!(is_valid_with(&text, &assuming(Assumption::ReadErrorIsUnknown)), "{error}");
         assert!(is_valid(&text.replace("\"Call\":5", "\"type\":\"info\",\"Call\":5")), "{error}");
     }
-    for error in ["timeout", "leader not found", "context deadline exceeded"] {
+    for error in ["timeout", "no leader", "context deadline exceeded", ":4040: connection refused"]
+    {
         assert!(is_valid(&(put.clone() + &get(error, 5))), "{error}");
     }
+}
+
+#[test]
+fn a_word_of_the_key_does_not_classify_an_error() {
+    let get = |error: &str| {
+        timed(1, r#"{"Op":"get","Key":"leader"}"#, 1, &format!("{{\"Err\":{error:?}}}"), 2)
+    };
+    assert_rejected(&get("no value for leader"), "pass --assume read-error-is-absent");
+    assert!(is_valid(&get("get leader: timeout")));
+}
+
+#[test]
+fn an_error_for_an_absent_set_does_not_hide_a_lost_element() {
+    let add = ("add", "1", "{}");
+    let contains = |output| ("contains", "1", output);
+    let absent = contains(r#"{"Err":"not found"}"#);
+
+    assert!(is_valid(&consecutive(&[absent, add])) && !is_valid(&consecutive(&[add, absent])));
+    assert!(is_valid(&consecutive(&[add, contains(r#"{"Err":"timeout"}"#)])));
+    assert_rejected(&consecutive(&[add, contains(r#"{"Err":"E42"}"#)]), "read-error-is-absent");
 }
 
 #[test]

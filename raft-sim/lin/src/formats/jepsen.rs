@@ -15,7 +15,7 @@ use operations::Operations;
 
 use super::{
     ReadOptions,
-    classify::{is_absence, is_query},
+    classify::{is_absence, is_query, is_write},
     clock::{Clock, Time},
     datum::Datum,
     edn::Maps,
@@ -187,6 +187,7 @@ impl Events {
         let (arg, ret) = match kind {
             Kind::Invoke => (value.unwrap_or_default(), Datum::Nil),
             Kind::Ok => (Datum::Nil, value.unwrap_or_default()),
+            Kind::Info if is_write(&f) => (Datum::Nil, value.unwrap_or_default()),
             Kind::Fail | Kind::Info => (Datum::Nil, Datum::Nil),
         };
         let key = map.take_or_nil("key");

@@ -8,6 +8,7 @@
 //! looks like a client's event is never ignored: it must be complete and have one of these prefixes.
 
 use super::{
+    classify::is_write,
     codec::quoted,
     datum::Datum,
     edn,
@@ -212,6 +213,8 @@ fn parse_event(
                 ret = Datum::atom("error");
             }
         }
+        // An error may take the place of the value, and need not be valid EDN.
+        Kind::Info if is_write(&f) => ret = parse_value(rest, elements_max).unwrap_or_default(),
         Kind::Info => {}
     }
 

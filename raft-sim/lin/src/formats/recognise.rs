@@ -261,7 +261,12 @@ fn key_value(format: Format, events: &[Event], names: &[&str]) -> Result<ModelNa
     let puts_lists =
         events.iter().any(|event| event.f == "put" && matches!(event.arg, Datum::List(_)));
 
-    if puts_lists && !has_append {
+    // Only a register distinguishes an absent key from one that holds "".
+    let empty = Datum::Text(String::new());
+    let needs_absence =
+        reads_nil && events.iter().any(|event| event.arg == empty && event.f == "put");
+
+    if (puts_lists || (needs_absence && !reads_lists)) && !has_append {
         return Ok(ModelName::CasRegister);
     }
     if reads_lists && reads_scalars {

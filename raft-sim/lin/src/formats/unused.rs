@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 
 use super::{
     ReadOptions,
-    classify::{is_acknowledgement, is_acknowledgement_text, is_query, is_zero},
+    classify::{
+        is_acknowledgement, is_acknowledgement_text, is_interruption, is_query, is_write, is_zero,
+    },
     codec::format_value,
     datum::Datum,
     events::{Event, Kind},
@@ -39,7 +41,7 @@ impl Unused {
 }
 
 /// Examines the arguments and results that the models have no place for, and removes the results
-/// of deletes. Also removes the arguments of reads if `shares_value_field` is set.
+/// of deletes and of operations with an unknown outcome. Also removes the arguments of reads if `shares_value_field` is set.
 ///
 /// # Errors
 /// Returns an error for the first one that changes what its operation means.
@@ -102,6 +104,9 @@ impl ValueCheck {
                     self.arguments.insert(event.client, argument);
                 }
             }
+            f if self.shares_value_field && is_write(f) && event.arg == Datum::Nil => {
+                self.arguments.insert(event.client, Datum::Nil);
+            }
             "cas" if entries > 2 => {
                 let found = format_value(&event.arg);
                 return Err(format!("a cas takes only `old` and `new`, found {found}"));
@@ -133,6 +138,17 @@ impl ValueCheck {
 
     fn completion(&mut self, event: &mut Event) -> Result<(), String> {
         let argument = self.arguments.remove(&event.client);
+        if event.kind == Kind::Info {
+            let value = core::mem::take(&mut event.ret);
+            let is_value = value != Datum::Nil && !is_interruption(&value, &event.key);
+            if argument == Some(Datum::Nil) && is_value && is_write(&event.f) {
+                return Err(format!(
+                    "this write was invoked with nil, but may have written {}; put the value in \
+                     the invocation, or remove it here",
+                    format_value(&value)
+                ));
+            }
+        }
         if event.kind != Kind::Ok {
             return Ok(());
         }

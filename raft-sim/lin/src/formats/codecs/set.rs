@@ -1,5 +1,7 @@
 //! The codec for sets of arbitrary elements.
 
+use std::collections::BTreeSet;
+
 use super::{
     super::{
         codec::{
@@ -27,7 +29,7 @@ impl SetCodec {
         Self { repeats, ..Self::default() }
     }
 
-    fn describe(&self, elements: &std::collections::BTreeSet<u64>) -> String {
+    fn describe(&self, elements: &BTreeSet<u64>) -> String {
         if elements.is_empty() {
             return "nothing".to_owned();
         }
@@ -79,7 +81,7 @@ impl Codec for SetCodec {
                 }
 
                 let all = items.iter().map(|item| self.elements.number(item));
-                let all: std::collections::BTreeSet<u64> = all.collect();
+                let all: BTreeSet<u64> = all.collect();
                 if all.len() != items.len() {
                     return Err(format!(
                         "the result {} contains a duplicate element; a set must list each \
@@ -89,6 +91,8 @@ impl Codec for SetCodec {
                 }
                 Ok(set::Reply::All(all))
             }
+            // A set that is stored under a key is absent until the first addition.
+            (set::Call::Read { .. }, Datum::Nil) => Ok(set::Reply::All(BTreeSet::new())),
             (set::Call::Read { .. }, other) => Err(wrong_kind("the result", "a list", other)),
             (set::Call::Add { value, .. } | set::Call::Remove { value, .. }, _)
                 if self.repeats && self.elements.number(ret) == *value =>
@@ -134,7 +138,7 @@ impl Codec for SetCodec {
         }
     }
 
-    fn finds(&self, state: &std::collections::BTreeSet<u64>, call: &set::Call) -> String {
+    fn finds(&self, state: &BTreeSet<u64>, call: &set::Call) -> String {
         match *call {
             // The state may hold only this element, because elements are checked separately.
             set::Call::Add { value, .. }
@@ -147,14 +151,14 @@ impl Codec for SetCodec {
         }
     }
 
-    fn begin(&mut self, value: &Datum) -> Result<std::collections::BTreeSet<u64>, String> {
+    fn begin(&mut self, value: &Datum) -> Result<BTreeSet<u64>, String> {
         match value {
             Datum::List(items) => Ok(items.iter().map(|item| self.elements.number(item)).collect()),
             other => Err(wrong_kind("the initial state", "a list", other)),
         }
     }
 
-    fn begun(&self, state: &std::collections::BTreeSet<u64>) -> Option<Datum> {
+    fn begun(&self, state: &BTreeSet<u64>) -> Option<Datum> {
         Some(Datum::List(state.iter().map(|&element| self.elements.name(element)).collect()))
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use crate::{
     formats::{
         Assumption, ReadOptions,
-        classify::{is_query, is_zero},
+        classify::{is_query, is_write, is_zero},
         datum::Datum,
         events::{Event, Kind},
     },
@@ -25,7 +25,7 @@ pub(super) struct MissingValues {
 impl MissingValues {
     /// Records an invocation of `f` without an argument.
     pub(super) fn record_call(&mut self, line: usize, f: &str) {
-        if matches!(f, "write" | "put") {
+        if is_write(f) {
             self.write.get_or_insert(line);
         }
     }

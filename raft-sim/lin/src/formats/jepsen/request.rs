@@ -94,7 +94,7 @@ pub(super) fn interpret(
     let mut flags = Flags::default();
     request.outcome = match declared {
         Some(kind @ (Kind::Fail | Kind::Info)) => kind,
-        _ => output.outcome(&request.f, has_returned, context.read)?,
+        _ => output.outcome(&request, has_returned, context.read)?,
     };
     if request.outcome == Kind::Ok {
         let is_declared = declared.is_some();
@@ -216,8 +216,14 @@ impl Output {
         Ok(Self { result, success, error, is_unknown, found: take_all(FOUND).next() })
     }
 
-    /// Returns the outcome of the operation `f`, which is `Ok` or `Info`.
-    fn outcome(&self, f: &str, has_returned: bool, read: &ReadOptions) -> Result<Kind, String> {
+    /// Returns the outcome of `request`, which is `Ok` or `Info`.
+    fn outcome(
+        &self,
+        request: &Request,
+        has_returned: bool,
+        read: &ReadOptions,
+    ) -> Result<Kind, String> {
+        let Request { f, key, .. } = request;
         // An output that was never filled in shows no error either.
         let has_value = is_query(f) && self.result.as_ref().is_some_and(|result| !is_zero(result));
         let is_filled = has_value || (is_conditional(f) && self.success == Some(true));
@@ -228,7 +234,7 @@ impl Output {
         let Some(error) = &self.error else { return Ok(Kind::Ok) };
         let absent = Assumption::ReadErrorIsAbsent;
         let unknown = Assumption::ReadErrorIsUnknown;
-        if !is_query(f) || is_interruption(error) {
+        if !(is_query(f) || f == "contains") || is_interruption(error, key) {
             Ok(Kind::Info)
         } else if is_absence(error) || read.assumes(absent) {
             Ok(Kind::Ok)
@@ -268,6 +274,10 @@ impl Output {
         is_declared: bool,
         read: &ReadOptions,
     ) -> Result<Datum, String> {
+        // Only a `contains` on an absent key succeeds with an error.
+        if self.error.is_some() {
+            return Ok(Datum::Bool(false));
+        }
         if request.f == "contains"
             && let Some(found) = self.found
         {
