@@ -164,6 +164,7 @@ trait DynModel {
     fn refute(&self, history: &[&Op]) -> Option<Vec<u32>>;
     fn heap_bytes(&self, state: &State) -> usize;
     fn may_see(&self, other: &Op, write: &Op) -> bool;
+    fn may_affect(&self, write: OpIndex, other: OpIndex) -> bool;
     fn space(&self, history: &[&Op], first: Option<State>) -> Box<dyn Space + '_>;
     fn space_behind(&self, window: &[&Op], before: &[&Op], first: State) -> Box<dyn Space + '_>;
     fn seems_to_begin(&self, history: &[&Op]) -> Option<(u32, State)>;
@@ -218,6 +219,10 @@ impl<M: Model<State: 'static>> DynModel for BoundModel<M> {
 
     fn may_see(&self, other: &Op, write: &Op) -> bool {
         self.model.may_see(self.typed(other), self.typed(write))
+    }
+
+    fn may_affect(&self, write: OpIndex, other: OpIndex) -> bool {
+        self.model.may_affect(self.call(write), self.call(other))
     }
 
     fn space(&self, history: &[&Op], first: Option<State>) -> Box<dyn Space + '_> {
@@ -294,6 +299,10 @@ impl<'t> Model for Erased<'t> {
 
     fn may_see(&self, other: &Op, write: &Op) -> bool {
         self.0.may_see(other, write)
+    }
+
+    fn may_affect(&self, write: &OpIndex, other: &OpIndex) -> bool {
+        self.0.may_affect(*write, *other)
     }
 
     fn space<'a>(&'a self, history: &[&'a Op]) -> Box<dyn Space + 'a> {

@@ -6,7 +6,8 @@
 //! history is first truncated at the earliest reply that leaves it without a valid order, and that
 //! reply is blamed. The module then looks for the facts in this order:
 //!
-//! 1. Among the last operations, if those conflict regardless of the earlier history.
+//! 1. Among the last operations, if those conflict regardless of the earlier history, unless the
+//!    model's own algorithm has found a conflict among unrelated writes.
 //! 2. After a reply that reveals the whole state.
 //! 3. Among all operations.
 //!
@@ -40,6 +41,7 @@ use super::{
     history::Operation,
     model::Model,
     per_key::{KeyVerdict, check_key, last_needed, suspected_times},
+    quick::Quick,
     search::Lookahead,
     window::{Finding, Window, Work, contradiction},
 };
@@ -116,8 +118,8 @@ pub struct Contradiction<S> {
     /// the earlier history was found within the budget. `state`, `since` and `right` then describe
     /// only the operations of the explanation, and the object may never have had that state.
     pub met: bool,
-    /// The operation that produced `state`, or `None` if it is the initial state or has not changed
-    /// for hundreds of operations.
+    /// The last operation that changed the part of `state` on which `stuck` depends, or `None` if
+    /// that part is the initial one or has not changed for hundreds of operations.
     pub since: Option<u64>,
     /// The last state in which the reply of `stuck` would have been correct, along the order that
     /// leads to `state`.
@@ -144,6 +146,9 @@ const RECHECK_CONFIGURATIONS_MAX: u64 = 20_000_000;
 const ATTEMPTS_MAX: usize = 2_000;
 /// The total budget, in search states, for checking all candidates.
 const WORK_MAX: u64 = 1_000_000;
+/// The work, in search states, that a conflict which the checker has already narrowed down gets even
+/// after `stop`. In a long history, finding the operation to blame can use up all the time.
+const WORK_MIN: u64 = 20_000;
 /// The budget, in search states, for one search of the selected operations.
 const CONFIGURATIONS_MAX: u64 = 200_000;
 /// The maximum number of sources that are minimized. If there are more, all are reported.
@@ -181,8 +186,8 @@ pub(super) fn explain_illegal<M: Model>(
 ) -> Option<Contradiction<M::State>> {
     let work = Work::default();
     let last = last_needed(model, part, illegal, &mut || !stop())?;
-    let end =
-        first_invalid_time(model, part, &suspected_times(part, last), stop).unwrap_or(u64::MAX);
+    let (end, earliest) = first_invalid_time(model, part, &suspected_times(part, last), stop)
+        .unwrap_or((u64::MAX, None));
     let mut pending = Vec::new();
     let known = truncate_at(part, end, &mut pending);
 
@@ -192,7 +197,10 @@ pub(super) fn explain_illegal<M: Model>(
         attempts <= ATTEMPTS_MAX && work.get() <= WORK_MAX && !stop()
     };
 
+    let start = &earliest.as_ref().unwrap_or(illegal).ops;
+    let is_narrowed = start.len() < known.len();
     if keep_going()
+        && !(is_narrowed && may_be_distant(model, &known))
         && let Some(conflict) = conflict_near_end(model, &known, &work, &mut keep_going)
     {
         return build(model, part, conflict, None, stop);
@@ -206,10 +214,7 @@ pub(super) fn explain_illegal<M: Model>(
         return build(model, part, conflict, Some(observed), stop);
     }
 
-    // The checker's own conflict is a good start only if it is part of the earliest violation.
-    let all: Vec<u64> = known.iter().map(|operation| operation.op).collect();
-    let is_earliest = part[last as usize].returned.is_none_or(|returned| returned <= end);
-    let start = if is_earliest { &illegal.ops } else { &all };
+    let mut keep_going = || (is_narrowed && work.get() <= WORK_MIN) || keep_going();
     let conflict =
         conflict_anywhere(model, &known, start, &work, &mut keep_going).unwrap_or_else(|| {
             let (facts, sources): (Vec<&Operation<_, _>>, Vec<_>) =
@@ -218,6 +223,15 @@ pub(super) fn explain_illegal<M: Model>(
             ConflictSet { facts: ids(facts), sources: ids(sources), minimal: false }
         });
     build(model, part, conflict, None, stop)
+}
+
+/// Returns whether the model's own algorithm finds a conflict in `part`, and some writes do not
+/// affect the last reply. The conflicting operations can then be far apart, and a window would
+/// explain them through the unrelated writes in between.
+fn may_be_distant<M: Model>(model: &M, part: &[&Operation<M::Call, M::Reply>]) -> bool {
+    let Some(last) = part.iter().max_by_key(|operation| operation.returned) else { return false };
+    part.iter().any(|op| !model.is_read(&op.call, None) && !model.may_affect(&op.call, &last.call))
+        && matches!(model.decide(part), Quick::Illegal(_))
 }
 
 /// Looks for a small conflict among the last operations of `part`.

@@ -155,6 +155,10 @@ impl<M: Model> Model for Starting<M> {
         self.model.may_see(other, write)
     }
 
+    fn may_affect(&self, write: &M::Call, other: &M::Call) -> bool {
+        self.model.may_affect(write, other)
+    }
+
     fn space<'a>(&'a self, history: &[&'a Operation<M::Call, M::Reply>]) -> Box<dyn Space + 'a> {
         self.model.space_from(history, initial_state(self, history))
     }

@@ -158,6 +158,15 @@ pub trait Model {
         true
     }
 
+    /// Returns whether `write` can change a part of the state on which the reply to `other`
+    /// depends. For example, an append to one list does not affect a read of another.
+    ///
+    /// This keeps unrelated writes out of explanations. Returning `true`, the default, is always
+    /// safe.
+    fn may_affect(&self, _write: &Self::Call, _other: &Self::Call) -> bool {
+        true
+    }
+
     /// Builds the state space, with numbered states and transitions, that the search uses for one
     /// key's `history`.
     ///

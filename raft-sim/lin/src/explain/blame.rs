@@ -5,7 +5,7 @@
 //! gives a value that the key never held and makes a correct read look wrong.
 
 use crate::{
-    Budget,
+    Budget, Illegal,
     cut::truncate_at,
     history::Operation,
     model::Model,
@@ -29,7 +29,8 @@ pub(crate) fn budget_for(operations: usize) -> Budget {
 }
 
 /// Returns the earliest time at which the replies received so far have no valid order, given the
-/// `suspected` times in ascending order, of which the last is known to have none.
+/// `suspected` times in ascending order, of which the last is known to have none. If the
+/// result is an earlier time than that, also returns the violation at that time.
 ///
 /// If a check exceeds its budget, the result is the earliest such time that was proven.
 pub(super) fn first_invalid_time<M: Model>(
@@ -37,13 +38,12 @@ pub(super) fn first_invalid_time<M: Model>(
     part: &[&Op<M>],
     suspected: &[u64],
     stop: &mut dyn FnMut() -> bool,
-) -> Option<u64> {
+) -> Option<(u64, Option<Illegal>)> {
     let key = model.key(&part.first()?.call);
-    let mut is_invalid = |at: u64| {
+    let mut verdict_at = |at: u64| {
         let mut pending = Vec::new();
         let known = truncate_at(part, at, &mut pending);
-        let verdict = check_key(model, &key, &known, &budget_for(known.len()), stop).verdict;
-        matches!(verdict, KeyVerdict::Illegal(_))
+        check_key(model, &key, &known, &budget_for(known.len()), stop).verdict
     };
 
     let mut returns: Vec<u64> = part.iter().filter_map(|operation| operation.returned).collect();
@@ -57,15 +57,17 @@ pub(super) fn first_invalid_time<M: Model>(
     let mut guesses = [first.saturating_sub(1), first].into_iter();
     let mut low = 0;
     let mut high = last;
+    let mut earliest = None;
     while low < high {
         let at = guesses.find(|at| (low..high).contains(at)).unwrap_or(low.midpoint(high));
-        if is_invalid(returns[at]) {
+        if let KeyVerdict::Illegal(illegal) = verdict_at(returns[at]) {
+            earliest = Some(illegal);
             high = at;
         } else {
             low = at + 1;
         }
     }
-    returns.get(high).copied()
+    Some((*returns.get(high)?, earliest))
 }
 
 /// Returns a valid order of operations of `part` after which `culprit` could come next in real

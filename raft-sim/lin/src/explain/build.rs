@@ -50,7 +50,7 @@ pub(super) fn build<M: Model>(
             });
             let (from, start) = start.unwrap_or((0, &initial));
             if conflict.len() > 1 {
-                added = context(model, &order[from..], &conflict, start, &replay.state);
+                added = context(model, &order[from..], &conflict, stuck, start);
                 conflict.sources.extend(&added);
             }
             (replay, order)
@@ -133,8 +133,16 @@ impl<S: Clone + Eq> Replay<S> {
         let right = if is_valid_in(model, &initial, stuck) { Right::AtFirst } else { Right::Never };
         let mut replay = Self { state: initial, since: None, right };
 
-        for (at, operation) in order.iter().enumerate() {
-            let is_tracked = order.len() - at <= TRACKED_MAX || conflict.contains(operation.op);
+        let affects = |operation: &Op<M>| model.may_affect(&operation.call, &stuck.call);
+        let mut remaining = order.iter().filter(|operation| affects(operation)).count();
+        for operation in order {
+            if !affects(operation) {
+                model.apply(&mut replay.state, &operation.call, operation.reply.as_ref());
+                continue;
+            }
+
+            let is_tracked = remaining <= TRACKED_MAX || conflict.contains(operation.op);
+            remaining -= 1;
             let before = is_tracked.then(|| replay.state.clone());
             model.apply(&mut replay.state, &operation.call, operation.reply.as_ref());
             match before {
@@ -185,15 +193,23 @@ fn with_pending<'a, M: Model>(
     order
 }
 
-/// Returns the last writes of `order` that a reader needs in addition to `conflict` to arrive at
-/// `state`. Returns none if more than [`CONTEXT_MAX`] would be needed.
+/// Returns the last writes of `order` that a reader needs in addition to `conflict` to arrive at the
+/// state that `stuck` met. Returns none if more than [`CONTEXT_MAX`] would be needed.
 fn context<M: Model>(
     model: &M,
     order: &[&Op<M>],
     conflict: &ConflictSet,
+    stuck: &Op<M>,
     initial: &M::State,
-    state: &M::State,
 ) -> Vec<u64> {
+    let is_relevant =
+        |op: &&Op<M>| conflict.contains(op.op) || model.may_affect(&op.call, &stuck.call);
+    let order: Vec<&Op<M>> = order.iter().copied().filter(is_relevant).collect();
+    let mut state = initial.clone();
+    for operation in &order {
+        model.apply(&mut state, &operation.call, operation.reply.as_ref());
+    }
+
     let is_write = |op: &Op<M>| !model.is_read(&op.call, op.reply.as_ref());
     let omitted = order.iter().rev().filter(|op| is_write(op) && !conflict.contains(op.op));
     let omitted: Vec<u64> = omitted.map(|operation| operation.op).take(CONTEXT_MAX).collect();
@@ -202,7 +218,7 @@ fn context<M: Model>(
         let mut reached = initial.clone();
         let mut listed =
             order.iter().filter(|op| conflict.contains(op.op) || added.contains(&op.op));
-        listed.all(|op| model.apply(&mut reached, &op.call, op.reply.as_ref())) && reached == *state
+        listed.all(|op| model.apply(&mut reached, &op.call, op.reply.as_ref())) && reached == state
     };
     let enough =
         (0..=omitted.len()).map(|count| &omitted[..count]).find(|added| reaches_state(added));

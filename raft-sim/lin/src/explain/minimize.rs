@@ -50,6 +50,9 @@ impl ConflictSet {
 /// A function that checks whether a subset of the operations, given as a mask, is in conflict.
 type SubsetCheck<'a> = dyn FnMut(&[bool]) -> Finding + 'a;
 
+/// The maximum number of facts whose sources are found although minimization was stopped.
+const UNFINISHED_MAX: usize = 60;
+
 /// Loosens as many of `facts` as possible, trying them in the given `order`. `ids` holds the
 /// operation id for each index. Stops early when `keep_going` returns `false`.
 pub(super) fn shrink(
@@ -93,6 +96,12 @@ pub(super) fn shrink(
         }
     }
 
+    // Finding the sources takes one check per fact, and is not interrupted.
+    if !minimal && remaining.len() > UNFINISHED_MAX {
+        let facts = remaining.iter().map(|&position| ids[position]).collect();
+        return ConflictSet { facts, sources: BTreeSet::new(), minimal };
+    }
+
     let mut sources = BTreeSet::new();
     for &position in &remaining {
         facts[position] = false;
@@ -123,8 +132,8 @@ pub(super) fn relaxation_order<M: Model>(
 
 /// The budget, in search states, for checking one candidate outside a window.
 const CONFIGURATIONS_MAX: u64 = 50_000;
-/// The maximum number of loosened operations for which unobservable ones are filtered out before a
-/// search.
+/// The number of facts and of loosened operations beyond which it takes too long to filter out the
+/// unobservable ones before a search.
 const FILTERED_MAX: usize = 250;
 
 /// A checker for candidate sets of facts within one key's operations.
@@ -169,6 +178,8 @@ impl<'a, M: Model> FullHistoryCheck<'a, M> {
             .collect();
         drop_unobserved(*model, &mut chosen);
         chosen.sort_by_key(|operation| operation.invoked);
+        // Also charge for setting up the check.
+        work.set(work.get() + 1 + chosen.len() as u64 / 8);
 
         if lookahead == Lookahead::On
             && initial.is_none()
@@ -186,8 +197,7 @@ impl<'a, M: Model> FullHistoryCheck<'a, M> {
             Lookahead::On => search(&chosen, &mut *space, &budget, &mut || false),
             Lookahead::Off => search_plainly(&chosen, &mut *space, &budget, &mut || false),
         };
-        // Also charge for setting up the search.
-        work.set(work.get() + cost.configurations + chosen.len() as u64 / 8);
+        work.set(work.get() + cost.configurations);
 
         match answer {
             Answer::Impossible(_) => Finding::Contradiction,
@@ -201,11 +211,11 @@ impl<'a, M: Model> FullHistoryCheck<'a, M> {
 
 /// Removes the operations with an unknown outcome that no completed operation can have observed,
 /// even indirectly. If a valid order exists with them, one also exists without them.
-/// Does nothing if more than [`FILTERED_MAX`] outcomes are unknown.
+/// Does nothing if more than [`FILTERED_MAX`] outcomes are unknown and as many are known.
 fn drop_unobserved<M: Model>(model: &M, chosen: &mut Vec<&Operation<M::Call, M::Reply>>) {
     let (mut relevant, mut optional): (Vec<_>, Vec<_>) =
         chosen.iter().copied().partition(|operation| operation.returned.is_some());
-    if optional.len() > FILTERED_MAX {
+    if optional.len().min(relevant.len()) > FILTERED_MAX {
         return;
     }
 

@@ -285,6 +285,9 @@ fn check(
                     format!("these {count} operations together violate the consistency model");
             }
 
+            let size = found.as_ref().map_or(illegal.ops.len(), |it| it.explanation.core.len());
+            let size_hint = explainer.drop_valid_excerpt(&mut violation, size, options.level);
+
             let failed = if options.level == Level::Linearizable
                 && !failures.is_empty()
                 && let Some(parsed) = reread()
@@ -309,8 +312,13 @@ fn check(
                 Some(Finding::Unrelated) | None => hint.or_else(|| initial_hint(&*decoded, guess?)),
                 Some(Finding::Undecided) => hint,
             };
-            if let Some(hint) = hint {
-                answer.hints.push(hint);
+            answer.hints.extend(hint);
+
+            // An explanation takes the place of the listed operations.
+            if answer.file.explanation.is_none() {
+                let can_explain = !options.explain && options.level == Level::Linearizable;
+                let advice = if can_explain { "; pass --explain to see more" } else { "" };
+                answer.hints.extend(size_hint.map(|hint| hint + advice));
             }
         }
     }

@@ -10,9 +10,9 @@ use super::{
     codec::format_value, datum::Datum, decoded::DecodedHistory, events::Lines, fields::Clients,
 };
 use crate::{
-    Contradiction, Explanation, Illegal,
+    Contradiction, Explanation, Illegal, Level, Verdict, check_level,
     erased::{Erased, Op, State},
-    explain::{DEAD_END, NO_ORDER, TOO_EARLY, bars},
+    explain::{DEAD_END, NO_ORDER, TOO_EARLY, bars, budget_for},
     hash::FixedMap,
     initial::Starting,
     model::Model,
@@ -30,7 +30,7 @@ pub struct Violation {
     /// The id of the operation that cannot be placed in the order, if a single one was identified.
     pub stuck: Option<u64>,
     /// The conflicting operations, in order of invocation. If the conflict was not narrowed down to a
-    /// small set, this holds only the blamed operation and a few related ones.
+    /// small set, this may hold only the blamed operation, and a hint then reports the conflict's size.
     pub operations: Vec<ToldOperation>,
     /// The operations in [`Explanation::drawn`]. Empty if there is no explanation.
     pub drawn: Vec<ToldOperation>,
@@ -148,6 +148,8 @@ impl<'a, 'm> Explainer<'a, 'm> {
         let mut listed: Vec<usize> = before.into_iter().chain(stuck).collect();
         if core.len() <= LISTED_MAX {
             listed.extend(&core);
+        } else if let Some(found) = found.filter(|found| found.facts.len() <= LISTED_MAX) {
+            listed.extend(self.find(&found.facts));
         }
         listed.sort();
         listed.dedup();
@@ -164,6 +166,32 @@ impl<'a, 'm> Explainer<'a, 'm> {
             drawn: describe(self.find(&drawn)),
         };
         (violation, hint)
+    }
+
+    /// Reduces the operations of `violation` to the blamed one if they are an excerpt from a conflict
+    /// of `size` operations, and no violation of `level` by themselves. Returns a hint if it does.
+    pub(super) fn drop_valid_excerpt(
+        &self,
+        violation: &mut Violation,
+        size: usize,
+        level: Level,
+    ) -> Option<String> {
+        if size <= LISTED_MAX {
+            return None;
+        }
+
+        let ids: Vec<u64> = violation.operations.iter().map(|operation| operation.op).collect();
+        let excerpt: Vec<Op> = self.find(&ids).iter().map(|&at| self.history[at].clone()).collect();
+        let report =
+            check_level(self.model, &excerpt, level, &budget_for(ids.len()), &mut || false);
+        if report.is_ok_and(|report| matches!(report.verdict, Verdict::Illegal(_))) {
+            return None;
+        }
+
+        violation.operations.retain(|operation| Some(operation.op) == violation.stuck);
+        Some(format!(
+            "the conflict involves up to {size} operations, so only the blamed one is listed"
+        ))
     }
 
     /// Translates `key` from the model's debug representation to its name in the file.

@@ -11,6 +11,11 @@ type Step<'a> = (&'a str, String, &'a str, String);
 
 /// Checks the history of `steps`, in which step `n` is invoked on line `2 n + 1`.
 fn check(model: ModelName, steps: &[Step<'_>]) -> FileAnswer {
+    check_as(model, steps, true)
+}
+
+/// Like [`check`]. Unless `explain` is set, there is no time for an explanation.
+fn check_as(model: ModelName, steps: &[Step<'_>], explain: bool) -> FileAnswer {
     let key =
         if matches!(model, ModelName::Kv | ModelName::KvString) { ":key \"k\", " } else { "" };
     let mut text = String::new();
@@ -20,9 +25,9 @@ fn check(model: ModelName, steps: &[Step<'_>]) -> FileAnswer {
         }
     }
 
-    let options = FileOptions { model: Some(model), explain: true, ..FileOptions::default() };
+    let options = FileOptions { model: Some(model), explain, ..FileOptions::default() };
     let read = ReadOptions { keyed: Some(false), ..ReadOptions::default() };
-    check_file_as(text.as_bytes(), &options, &read, &mut || false, &mut || false).unwrap()
+    check_file_as(text.as_bytes(), &options, &read, &mut || false, &mut || true).unwrap()
 }
 
 fn write<'a>(f: &'a str, value: impl ToString, kind: &'a str) -> Step<'a> {
@@ -89,6 +94,68 @@ fn the_delete_that_explains_the_value_is_listed() {
         read("get", "[1 2]"),
     ];
     assert_eq!(check(ModelName::Kv, &steps).file.explanation.unwrap().prefix, [0, 1, 2, 3]);
+}
+
+fn listed_lines(answer: &FileAnswer) -> Vec<usize> {
+    answer.violation.as_ref().unwrap().operations.iter().map(|operation| operation.asked).collect()
+}
+
+#[test]
+fn a_lost_write_is_explained_without_the_writes_to_other_keys() {
+    for count in [5, 40, 600] {
+        let all = format!("{:?}", (1..=count).collect::<Vec<_>>());
+        for (model, f, last) in [
+            (ModelName::ListAppend, "append", all),
+            (ModelName::RwRegister, "w", count.to_string()),
+        ] {
+            let mut steps = vec![write("txn", format!("[[:{f} 7 1] [:{f} 1 1]]"), "ok")];
+            steps.extend((2..=count).map(|n| write("txn", format!("[[:{f} 1 {n}]]"), "ok")));
+            steps.push(("txn", "[[:r 1 nil]]".into(), "ok", format!("[[:r 1 {last}]]")));
+            steps.push(write("txn", "[[:r 7 nil]]", "ok"));
+
+            for explain in [true, false] {
+                let answer = check_as(model, &steps, explain);
+                assert_eq!(listed_lines(&answer), [1, 2 * count + 3], "{model} {explain}");
+                let sentence = answer.violation.unwrap().sentence;
+                assert!(!explain || sentence.ends_with("since line 1"), "{sentence}");
+            }
+        }
+    }
+}
+
+/// The later transactions observe each other, so a longer cycle of dependencies leads to the read.
+#[test]
+fn a_lost_append_is_not_explained_through_a_chain_of_readers() {
+    let mut steps = vec![write("txn", "[[:append 0 1] [:append 1 1]]", "ok")];
+    for key in 1..20 {
+        let txn = |seen| format!("[[:r {key} {seen}] [:append {} 1]]", key + 1);
+        steps.extend((0..3).map(|n| write("txn", format!("[[:append {} {n}]]", 100 + key), "ok")));
+        steps.push(("txn", txn("nil"), "ok", txn("[1]")));
+    }
+    steps.push(write("txn", "[[:r 0 nil]]", "ok"));
+
+    for explain in [true, false] {
+        let answer = check_as(ModelName::ListAppend, &steps, explain);
+        assert_eq!(listed_lines(&answer), [1, 2 * steps.len() - 1], "{explain}");
+    }
+}
+
+#[test]
+fn a_lost_element_is_explained_without_the_other_elements() {
+    let mut steps: Vec<_> = (1..=5).map(|element| write("add", element, "ok")).collect();
+    steps.extend([read("read", "[1 2 3 4 5]"), ("contains", "1".into(), "ok", "false".into())]);
+    assert_eq!(listed_lines(&check(ModelName::Set, &steps)), [1, 13]);
+}
+
+#[test]
+fn a_part_of_a_conflict_is_listed_only_if_it_is_a_violation() {
+    let mut steps = vec![write("add", 1, "ok"); 20];
+    steps.push(read("read", 1));
+
+    let answer = check_as(ModelName::Counter, &steps, false);
+    assert_eq!(listed_lines(&answer), [41]);
+    let hint = answer.hints.last().unwrap();
+    assert!(hint.contains("up to 21 operations") && hint.contains("--explain"), "{hint}");
 }
 
 #[test]

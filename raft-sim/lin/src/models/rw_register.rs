@@ -139,6 +139,13 @@ impl Model for RwRegister {
         })
     }
 
+    fn may_affect(&self, write: &Call, other: &Call) -> bool {
+        write.iter().any(|step| match *step {
+            Step::Write { key, .. } => other.contains(&Step::Read { key }),
+            Step::Read { .. } => false,
+        })
+    }
+
     fn fits(&self, call: &Call, reply: &Reply) -> bool {
         call.iter().filter(|step| matches!(step, Step::Read { .. })).count() == reply.len()
     }

@@ -211,6 +211,10 @@ impl Model for Set {
         }
     }
 
+    fn may_affect(&self, write: &Call, other: &Call) -> bool {
+        element(other).is_none_or(|value| element(write) == Some(value))
+    }
+
     fn fits(&self, call: &Call, reply: &Reply) -> bool {
         match call {
             Call::Add { .. } | Call::Remove { .. } => !matches!(reply, Reply::All(_)),

@@ -86,9 +86,13 @@ impl Model for ListAppend {
     }
 
     fn may_see(&self, other: &Operation<Call, Reply>, write: &Operation<Call, Reply>) -> bool {
-        let Some(reply) = &other.reply else { return false };
-        write.call.iter().any(|step| match step {
-            Step::Append { value, .. } => reply.iter().any(|list| list.contains(value)),
+        reads(other)
+            .any(|(key, seen)| appends_to(&write.call, key).any(|value| seen.contains(&value)))
+    }
+
+    fn may_affect(&self, write: &Call, other: &Call) -> bool {
+        write.iter().any(|step| match *step {
+            Step::Append { key, .. } => other.contains(&Step::Read { key }),
             Step::Read { .. } => false,
         })
     }
@@ -114,6 +118,23 @@ impl Model for ListAppend {
         let first = first.iter().map(|(&key, list)| (key, &list[..]));
         Box::new(Cells::new(&transactions, first))
     }
+}
+
+/// Returns the key and the result of each read of `operation`, if its outcome is known.
+fn reads(operation: &Operation<Call, Reply>) -> impl Iterator<Item = (u64, &Vec<u64>)> {
+    let keys = operation.call.iter().filter_map(|step| match *step {
+        Step::Read { key } => Some(key),
+        Step::Append { .. } => None,
+    });
+    keys.zip(operation.reply.iter().flatten())
+}
+
+/// Returns the values that `call` appends to `list`.
+fn appends_to(call: &[Step], list: u64) -> impl Iterator<Item = u64> {
+    call.iter().filter_map(move |step| match *step {
+        Step::Append { key, value } if key == list => Some(value),
+        _ => None,
+    })
 }
 
 /// Pairs the steps of a transaction with the results of its reads.
@@ -200,7 +221,7 @@ fn decide(history: &[&Operation<Call, Reply>]) -> Quick {
         Err(cycle) => {
             let core: Vec<u32> =
                 cycle.into_iter().filter(|&node| (node as usize) < history.len()).collect();
-            return illegal(with_longest(history, &lists, core));
+            return illegal(with_longest(history, &lists, shortened(history, core)));
         }
     };
 
@@ -358,19 +379,49 @@ fn order_unobserved_appends(
     Ok(())
 }
 
-/// Extends the conflicting transactions `core` with the transaction that read the longest value of
-/// each list involved, because that read shows the order of the appends.
+/// Shortens a `cycle` of transactions by one step in real time from the first of them to return. In
+/// the graph, such a step is a long chain of time nodes, so the shortest cycle there avoids it.
+fn shortened(history: &[&Operation<Call, Reply>], mut cycle: Vec<u32>) -> Vec<u32> {
+    let returns = cycle
+        .iter()
+        .zip(0..)
+        .filter_map(|(&node, at)| Some((history[node as usize].returned?, at)));
+    let Some((end, first)) = returns.min() else { return cycle };
+
+    cycle.rotate_left(first);
+    if let Some(later) = cycle.iter().rposition(|&node| end < history[node as usize].invoked) {
+        cycle.drain(1..later);
+    }
+    cycle
+}
+
+/// Extends a `cycle` of transactions with those that read the longest value of each list involved,
+/// because such a read shows the order of the appends. Neighbours whose order is evident need none.
 fn with_longest(
     history: &[&Operation<Call, Reply>],
     lists: &BTreeMap<u64, List<'_>>,
-    mut core: Vec<u32>,
+    cycle: Vec<u32>,
 ) -> Vec<u32> {
-    for at in 0..core.len() {
-        for Step::Append { key, .. } | Step::Read { key } in &history[core[at] as usize].call {
+    let mut core = cycle.clone();
+    for (&before, &after) in cycle.iter().zip(cycle.iter().cycle().skip(1)) {
+        let [first, second] = [before, after].map(|at| history[at as usize]);
+        if before != after && evidently_precedes(first, second) {
+            continue;
+        }
+        for Step::Append { key, .. } | Step::Read { key } in first.call.iter().chain(&second.call) {
             if let Some(list) = lists.get(key).filter(|list| !list.longest.is_empty()) {
                 core.push(list.longest_reader);
             }
         }
     }
     core
+}
+
+/// Returns whether two transactions alone show that both took effect, and in this order.
+fn evidently_precedes(first: &Operation<Call, Reply>, second: &Operation<Call, Reply>) -> bool {
+    let (Some(end), Some(_)) = (first.returned, second.returned) else { return false };
+    let misses_append = |(key, seen): (u64, &Vec<u64>)| {
+        appends_to(&second.call, key).any(|value| !seen.contains(&value))
+    };
+    end < second.invoked || ListAppend.may_see(second, first) || reads(first).any(misses_append)
 }

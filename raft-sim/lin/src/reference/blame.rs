@@ -65,7 +65,8 @@ impl<M: Model> Orders<'_, M> {
                 return false;
             }
             self.order.push(next.op);
-            let reached = self.reach(&after, if after == *state { since } else { Some(next.op) });
+            let matters = after != *state && model.may_affect(&next.call, &stuck.call);
+            let reached = self.reach(&after, if matters { Some(next.op) } else { since });
             self.order.pop();
             reached
         })
