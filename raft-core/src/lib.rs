@@ -166,9 +166,9 @@ pub use membership::{
     guard::Readiness,
 };
 pub use message::{
-    AppendEntries, AppendReply, AppendResult, Envelope, InstallMeta, Message, NotMember, PreVote,
-    PreVoteReply, ReadIndex, ReadIndexReply, RequestVote, RoundId, TimeoutNow, TransferRefusal,
-    TransferRefused, VoteReply,
+    AppendEntries, AppendReply, AppendResult, DiskBinding, Disks, Envelope, InstallMeta, Message,
+    NotMember, PreVote, PreVoteReply, ReadIndex, ReadIndexReply, RequestVote, RoundId, TimeoutNow,
+    TransferRefusal, TransferRefused, VoteReply,
 };
 pub use node::Node;
 pub use note::Note;
@@ -198,7 +198,7 @@ pub use storage::{
     write_queue::PersistAck,
 };
 pub use types::{
-    BootId, ClusterId, GroupId, Incarnation, Instant, Lifecycle, LogIndex, LogPosition, Membership,
-    NodeId, OperationTicket, Origin, Priority, ReadTicket, RecoveryEpoch, Role, StageId, Term,
-    Ticket,
+    BootId, ClusterId, DiskId, GroupId, Incarnation, Instant, Lifecycle, LogIndex, LogPosition,
+    Membership, NodeId, OperationTicket, Origin, Priority, ReadTicket, RecoveryEpoch, Role,
+    StageId, Term, Ticket,
 };

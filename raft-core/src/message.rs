@@ -3,14 +3,15 @@
 //! The envelope identifies the cluster, group, recovery epoch, sender and recipient, and carries
 //! the sender's term. Any message may be lost, duplicated, reordered or delayed without bound.
 
-use alloc::boxed::Box;
+use alloc::{boxed::Box, vec::Vec};
 
 use crate::{
     log::Entries,
     snapshot::meta::SnapshotMeta,
     storage::HardState,
     types::{
-        BootId, ClusterId, GroupId, Incarnation, LogIndex, LogPosition, NodeId, RecoveryEpoch, Term,
+        BootId, ClusterId, DiskId, GroupId, Incarnation, LogIndex, LogPosition, NodeId,
+        RecoveryEpoch, Term,
     },
 };
 
@@ -33,6 +34,9 @@ pub struct Envelope {
     pub from: NodeId,
     /// The incarnation of the sender's disk.
     pub from_incarnation: Incarnation,
+    /// The id of the sender's disk, or [`DiskId::NONE`].
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub from_disk: DiskId,
     /// The id of the recipient.
     pub to: NodeId,
     /// The incarnation that the sender expects the recipient's disk to have, or 0 if unknown.
@@ -44,6 +48,11 @@ pub struct Envelope {
 }
 
 impl Envelope {
+    /// Returns the binding that the sender claims for itself.
+    pub(crate) const fn sender(&self) -> DiskBinding {
+        DiskBinding { node: self.from, incarnation: self.from_incarnation, disk: self.from_disk }
+    }
+
     /// Creates a boxed envelope with the sender identity and term from `hard_state`.
     // The box is allocated first and the message is built in place. Building it earlier would
     // require a copy, which stalls on the preceding stores to each field.
@@ -60,6 +69,7 @@ impl Envelope {
             epoch: hard_state.epoch,
             from: hard_state.node,
             from_incarnation: hard_state.incarnation,
+            from_disk: hard_state.disk,
             to,
             to_incarnation,
             term: hard_state.term,
@@ -86,6 +96,7 @@ impl Envelope {
         envelope.epoch = hard_state.epoch;
         envelope.from = hard_state.node;
         envelope.from_incarnation = hard_state.incarnation;
+        envelope.from_disk = hard_state.disk;
         envelope.to = to;
         envelope.to_incarnation = to_incarnation;
         envelope.term = hard_state.term;
@@ -126,6 +137,8 @@ pub enum Message {
     InstallMeta(InstallMeta),
     /// Reports that the recipient is not a member of the sender's committed configuration.
     NotMember(NotMember),
+    /// Reports the disks to which the sender has bound the incarnations of its peers.
+    Disks(Disks),
 }
 
 /// Identifies a pre-vote round or a read index request. Ids are unique across restarts of the
@@ -341,9 +354,33 @@ pub struct NotMember {
     pub configuration_index: LogIndex,
 }
 
+/// The bindings that the sender has stored durably. It goes only to nodes that have stated a
+/// [`DiskId`], because earlier releases cannot read it.
+///
+/// A leader repeats it until the peer has replied with all of its bindings. Any node also sends it
+/// in response to a message from a wiped disk.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct Disks {
+    /// The bindings of the members and of the recipient.
+    pub bindings: Vec<DiskBinding>,
+}
+
+/// The fact that an incarnation of a node belongs to one disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct DiskBinding {
+    /// The id of the node.
+    pub node: NodeId,
+    /// The incarnation of the node.
+    pub incarnation: Incarnation,
+    /// The disk that was first seen under that incarnation.
+    pub disk: DiskId,
+}
+
 impl Message {
-    /// Returns whether this kind of message is accepted from a non-member. `NotMember` and the
-    /// requests of candidates and leaders are, because the sender's configuration may be newer than
+    /// Returns whether this kind of message is accepted from a non-member. `NotMember`, `Disks` and
+    /// the requests of candidates and leaders are, because the sender's configuration may be newer than
     /// the recipient's (thesis §4.1).
     pub(crate) const fn may_come_from_unknown(&self) -> bool {
         match self {
@@ -352,7 +389,8 @@ impl Message {
             | Self::AppendEntries(_)
             | Self::InstallMeta(_)
             | Self::TimeoutNow(_)
-            | Self::NotMember(_) => true,
+            | Self::NotMember(_)
+            | Self::Disks(_) => true,
             Self::PreVoteReply(_)
             | Self::VoteReply(_)
             | Self::AppendReply(_)
@@ -369,7 +407,7 @@ impl Message {
     }
 
     /// The number of message kinds.
-    pub const KINDS: usize = 12;
+    pub const KINDS: usize = 13;
 
     /// The values that [`Message::kind`] returns for the two replication messages.
     pub(crate) const APPEND_ENTRIES: usize = 4;
@@ -390,6 +428,7 @@ impl Message {
             Self::ReadIndexReply(_) => 9,
             Self::InstallMeta(_) => 10,
             Self::NotMember(_) => 11,
+            Self::Disks(_) => 12,
         }
     }
 
@@ -407,6 +446,7 @@ impl Message {
         "ReadIndexReply",
         "InstallMeta",
         "NotMember",
+        "Disks",
     ];
 
     /// Returns the name of this message's kind, such as `AppendEntries`, for logs and metrics.
@@ -425,6 +465,7 @@ impl Message {
             Self::ReadIndexReply(_) => "ReadIndexReply",
             Self::InstallMeta(_) => "InstallMeta",
             Self::NotMember(_) => "NotMember",
+            Self::Disks(_) => "Disks",
         }
     }
 }

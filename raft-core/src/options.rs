@@ -266,7 +266,8 @@ pub struct Options {
     ///
     /// By default, a new disk votes only after it has caught up, because it may be a wiped member that has
     /// kept its incarnation. A group that needs its vote before then stays without a leader. With this
-    /// option, the disk votes for any candidate whose configuration names its incarnation.
+    /// option, the disk votes for any candidate whose configuration names its incarnation, and gets no
+    /// [`DiskId`](crate::DiskId).
     ///
     /// **All nodes of a group must have the same value** whenever a disk is replaced, unless the
     /// configuration records the incarnation of every voter, as after

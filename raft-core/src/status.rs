@@ -60,6 +60,13 @@ pub struct PeerStatus {
     /// add it again with this incarnation.
     #[cfg_attr(feature = "serde", serde(default))]
     pub replaced_by: Option<Incarnation>,
+    /// Whether a disk responds under the peer's own incarnation, but is a different one or lacks
+    /// entries that the peer has acknowledged.
+    ///
+    /// The leader does not catch that disk up, because it may also have forgotten a vote. Remove
+    /// the member, and add it again with an empty disk and a new incarnation.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub wiped: bool,
 }
 
 /// The current sizes of a node's internal queues.
@@ -433,6 +440,9 @@ impl fmt::Display for Status {
             }
             if let Some(incarnation) = peer.replaced_by {
                 write!(f, ", replaced by unannounced incarnation {incarnation}")?;
+            }
+            if peer.wiped {
+                f.write_str(", wiped and must be added with a new incarnation")?;
             }
         }
 

@@ -59,6 +59,23 @@ id! {
     /// forgotten its votes and acknowledgements. In messages and configurations, 0 means "unknown".
     Incarnation, "i"
 }
+
+/// The random id of one disk, by which peers notice a wipe that has kept its [`Incarnation`].
+///
+/// The node chooses the id; see [`Boot::with_secret`](crate::Boot::with_secret).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(transparent))]
+pub struct DiskId(pub u32);
+
+impl DiskId {
+    /// The disk has no id, or the sender's release or protocol level cannot state it.
+    pub const NONE: Self = Self(0);
+    /// The id of every disk that was in use before it got one. No new disk has this id.
+    pub const INHERITED: Self = Self(1);
+    /// The id that a binding names once members have met two disks under its incarnation.
+    pub(crate) const CONTESTED: Self = Self(2);
+}
 id! {
     /// The id of one start of a node. The driver chooses it and must never reuse it for the same
     /// disk, so that the node can reject reports and replies from before a restart.

@@ -10,10 +10,10 @@ use bytes::Bytes;
 use raft_cluster::{Checks, Cluster, Contents, Disk, Server};
 use raft_core::{
     AppendEntries, AppendReply, AppendResult, BootId, ClusterId, ConfigAction, ConfigChange,
-    Configuration, Entries, Entry, EntryKind, Envelope, GroupId, HardState, Incarnation, Input,
-    InstallMeta, Instant, LogIndex, LogPosition, Message, Node, NodeId, Options, Origin, Priority,
-    Proposal, ReadLevel, ReadRequest, ReceivedSnapshot, RecoveryEpoch, Role, SnapshotMeta, StageId,
-    Term, TransferRequest, VoteReply,
+    Configuration, DiskId, Entries, Entry, EntryKind, Envelope, GroupId, HardState, Incarnation,
+    Input, InstallMeta, Instant, LogIndex, LogPosition, Message, Node, NodeId, Options, Origin,
+    Priority, Proposal, ReadLevel, ReadRequest, ReceivedSnapshot, RecoveryEpoch, Role,
+    SnapshotMeta, StageId, Term, TransferRequest, VoteReply,
     chunk::{ChunkMessage, ChunkOptions, ChunkReceiver, ReceiverInput, SnapshotDigest, StreamId},
     rsm::{
         Applying, Format, Machine, Reader,
@@ -223,6 +223,7 @@ fn envelope_from(from: u64, term: u64, message: Message) -> Envelope {
         epoch: RecoveryEpoch::default(),
         from: NodeId(from),
         from_incarnation: Incarnation(1),
+        from_disk: DiskId::NONE,
         to: NodeId(1),
         to_incarnation: Incarnation(0),
         term: Term(term),

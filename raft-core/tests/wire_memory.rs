@@ -5,8 +5,8 @@
 
 use bytes::Bytes;
 use raft_core::{
-    AppendEntries, ClusterId, Entries, Entry, EntryKind, Envelope, GroupId, Incarnation, LogIndex,
-    LogPosition, Message, NodeId, RecoveryEpoch, Term, wire,
+    AppendEntries, ClusterId, DiskId, Entries, Entry, EntryKind, Envelope, GroupId, Incarnation,
+    LogIndex, LogPosition, Message, NodeId, RecoveryEpoch, Term, wire,
 };
 
 const FRAME_FACTOR: u64 = 32;
@@ -26,6 +26,7 @@ fn frame(term_of: impl Fn(u64) -> u64, count: u64, payload: usize) -> Bytes {
         epoch: RecoveryEpoch::default(),
         from: NodeId(1),
         from_incarnation: Incarnation(1),
+        from_disk: DiskId::NONE,
         to: NodeId(2),
         to_incarnation: Incarnation(1),
         term: Term(u64::from(u32::MAX)),

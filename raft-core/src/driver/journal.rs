@@ -255,8 +255,8 @@ impl Journal {
     /// generated once per disk. A client that could guess it could craft commands that look like
     /// journal records after a crash.
     ///
-    /// If a node has lost its journal, give it a new incarnation, because under the old one it
-    /// could vote twice in a term.
+    /// If a node has lost its journal, give it a new incarnation. Under the old one, its peers
+    /// refuse it, because the [id of the disk](crate::DiskId) is derived from `secret`.
     #[must_use]
     pub fn new(hard_state: HardState, configuration: Configuration, secret: u64) -> Self {
         let log = MemoryLog::new(hard_state, configuration);
@@ -366,7 +366,7 @@ impl Journal {
 
         // Derive the seed from the file id, which is random and changes with each boot. Otherwise
         // groups with the same node ids that restart together would use the same election timeouts.
-        Ok(self.log.boot(self.boot, mix(self.file, SEED_SALT)))
+        Ok(self.log.boot(self.boot, mix(self.file, SEED_SALT)).with_secret(self.file))
     }
 
     /// Applies a write to the in-memory log and queues it for the next batch. Call this for every

@@ -8,6 +8,7 @@
 pub(crate) mod change;
 pub(crate) mod codec;
 pub(crate) mod configuration;
+pub(crate) mod disks;
 pub(crate) mod gaps;
 pub(crate) mod guard;
 pub(crate) mod history;

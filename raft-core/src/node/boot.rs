@@ -44,6 +44,11 @@ impl Node {
         let quarantined = has_lost_entries(&boot);
         let commit = committed(&boot);
         forget_old_terms(&options, &mut boot);
+        // A unique incarnation identifies its disk already.
+        if !options.unique_incarnations {
+            boot.hard_state.name_disk(boot.new_disk);
+        }
+
         let Boot {
             boot_id,
             seed,
@@ -59,6 +64,7 @@ impl Node {
             stubs,
             last_label,
             skipped,
+            new_disk: _,
         } = boot;
 
         let settings = snapshot.as_ref().map_or_else(|| options.settings(), |meta| meta.settings);

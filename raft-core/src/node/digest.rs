@@ -143,6 +143,8 @@ fn add_peer(digest: &mut Digest, peer: &Peer, is_leader: bool) {
         declined_transfer,
         caught_up,
         may_hold_stubs,
+        disk,
+        knows_disks,
         progress,
         silence,
         applied,
@@ -164,13 +166,14 @@ fn add_peer(digest: &mut Digest, peer: &Peer, is_leader: bool) {
         granted,
         incarnation_unlisted,
         may_hold_stubs,
+        disk,
         replies,
     ));
     let Removal { departure, notify_at } = &**removal;
     digest.add(departure);
     digest.add(&notify_at.get());
     if is_leader {
-        digest.whole(&(declined_transfer, caught_up, applied, counts_from));
+        digest.whole(&(declined_transfer, caught_up, knows_disks, applied, counts_from));
         digest.add(progress);
         digest.add(silence);
         digest.add(&replied_at.get());
@@ -202,6 +205,8 @@ impl Digested for SnapshotSupply {
             failed_transfer,
             proof_round,
             stored_log,
+            // Only the status reads this field.
+            wiped_round: _,
         } = self;
 
         digest.whole(&(

@@ -36,6 +36,7 @@ impl Node {
             && self.requests.tickets.pending_count() == 0
             && self.snapshots.taking().is_none()
             && self.snapshots.deadline().is_none()
+            && !self.has_disks_to_offer()
             && self.is_settled()
     }
 

@@ -11,7 +11,7 @@ use crate::{
     input::{Accepted, Changed, Input, Issued},
     log::EntryKind,
     membership::configuration::Configuration,
-    message::Envelope,
+    message::{Envelope, Message},
     node::{
         Node,
         invariant::ensure,
@@ -153,6 +153,10 @@ impl Node {
     /// Checks whether this node may process `envelope` in its current state.
     pub(crate) fn check_listening(&self, envelope: &Envelope) -> Result<(), Rejected> {
         self.check_in_service()?;
+        // An empty disk must be able to learn that it was wiped.
+        if matches!(envelope.message, Message::Disks(_)) {
+            return Ok(());
+        }
         if self.configuration.is_blank() && !self.is_for_blank_node(envelope) {
             return Err(Rejected::NotInGroup);
         }

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// An unsolicited pre-vote rejection. A node without a configuration sends it only so that the
-/// leader learns the id of its disk (its incarnation).
+/// leader learns its incarnation.
 const INCARNATION_NOTICE: PreVoteReply =
     PreVoteReply { round: RoundId { boot: BootId(0), number: 0 }, granted: false };
 
@@ -44,13 +44,20 @@ impl Node {
         let position = self.peers.iter().position(|peer| peer.id == envelope.from)?;
         let peer = self.peers.get(position)?;
         let is_member = peer.seat.is_member() && peer.incarnation == envelope.from_incarnation;
-        (is_expected && is_member).then_some(position)
+        (is_expected && is_member && peer.disk == envelope.from_disk).then_some(position)
     }
 
     /// Validates and handles an incoming message.
     #[inline(never)]
     pub(crate) fn on_receive(&mut self, envelope: Box<Envelope>) -> Result<(), Rejected> {
         self.check_listening(&envelope)?;
+        if self.is_from_wiped_disk(&envelope) {
+            self.refuse_wiped_disk(&envelope);
+            return Ok(());
+        }
+        if let Message::Disks(disks) = &envelope.message {
+            return self.on_disks(&envelope, disks);
+        }
         if self.is_unannounced(&envelope) {
             self.report_own_incarnation(&envelope);
             return Ok(());
@@ -96,6 +103,7 @@ impl Node {
         // joining node has reached so far.
         let addressed = envelope.to_incarnation == self.hard.incarnation
             || (envelope.to_incarnation == Incarnation::NONE && self.hard.newcomer);
+        let sender = envelope.sender();
         let Envelope { cluster, epoch, from, from_incarnation, term, message, .. } = *envelope;
         let kind = message.kind();
         let is_request = message.may_come_from_unknown();
@@ -136,6 +144,7 @@ impl Node {
             let from_current_leader = from_leader && term == self.hard.term;
             self.set_reply_incarnation(from, from_incarnation, from_current_leader);
         }
+        self.on_disk_heard(sender, term);
         Ok(())
     }
 
@@ -388,12 +397,13 @@ impl Node {
             Message::NotMember(notice) => self.on_not_member(from, notice),
             // `on_rare_message` handles a pre-vote before it calls this method.
             Message::PreVote(_) => Ok(()),
+            // `on_receive` handles this message, because its term has no effect.
+            Message::Disks(_) => Ok(()),
         }
     }
 
-    /// Validates the envelope's cluster, group, recovery epoch, node ids, disk ids (incarnations)
-    /// and term, and then its message.
-    fn check_envelope(&self, envelope: &Envelope) -> Result<(), Rejected> {
+    /// Validates the envelope's cluster, group, recovery epoch and recipient.
+    pub(crate) fn check_address(&self, envelope: &Envelope) -> Result<(), Rejected> {
         let hard = &self.hard;
         let adoptable = self.may_adopt(envelope);
         if envelope.cluster != hard.cluster && !adoptable.cluster {
@@ -408,7 +418,14 @@ impl Node {
         if envelope.to != hard.node {
             return Err(Rejected::NotForUs);
         }
+        Ok(())
+    }
 
+    /// Validates the envelope's address, sender, incarnations and term, and then its message.
+    fn check_envelope(&self, envelope: &Envelope) -> Result<(), Rejected> {
+        self.check_address(envelope)?;
+
+        let hard = &self.hard;
         let known = match self.peer(envelope.from) {
             // A peer that is being removed may still reply, but must not be able to change this
             // node's term.

@@ -205,6 +205,7 @@ impl Node {
         hard.removed = LogIndex::ZERO;
         hard.newcomer = false;
         self.own_membership.forget_removal();
+        self.forget_disks();
         self.enter_term(term);
         self.hard.change(&mut self.writes).vote = Some(keep);
 

@@ -126,6 +126,7 @@ impl Node {
         self.send_vote_replies();
         self.send_pre_vote_replies();
         self.send_stale_replies();
+        self.send_disks();
     }
 
     fn announce_role(&mut self) {
@@ -189,8 +190,8 @@ mod tests {
         options::Options,
         storage::{Boot, HardState},
         types::{
-            BootId, ClusterId, GroupId, Incarnation, Instant, LogPosition, NodeId, RecoveryEpoch,
-            Term,
+            BootId, ClusterId, DiskId, GroupId, Incarnation, Instant, LogPosition, NodeId,
+            RecoveryEpoch, Term,
         },
     };
 
@@ -207,6 +208,7 @@ mod tests {
             epoch: RecoveryEpoch::default(),
             from: NodeId(2),
             from_incarnation: Incarnation(1),
+            from_disk: DiskId::NONE,
             to: NodeId(1),
             to_incarnation: Incarnation(1),
             term: Term(1),

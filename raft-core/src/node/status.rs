@@ -313,6 +313,7 @@ impl Node {
                 inflight: peer.progress.inflight_messages(),
                 inflight_bytes: peer.progress.inflight_bytes(),
                 replaced_by: peer.replaced_by(),
+                wiped: peer.is_wiped(),
             }
         })
     }

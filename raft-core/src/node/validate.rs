@@ -6,10 +6,10 @@
 use crate::{
     error::Rejected,
     log::{EntryKind, EntryRef, skips::decode_skip},
-    membership::configuration::Configuration,
-    message::{AppendEntries, AppendReply, AppendResult, Message},
+    membership::{configuration::Configuration, disks::BINDINGS_MAX},
+    message::{AppendEntries, AppendReply, AppendResult, DiskBinding, Message},
     settings::Settings,
-    types::{LogPosition, NUMBER_MAX, Term},
+    types::{DiskId, Incarnation, LogPosition, NUMBER_MAX, Term},
 };
 
 fn check_reply(reply: &AppendReply, term: Term) -> Result<(), Rejected> {
@@ -45,6 +45,12 @@ pub(crate) fn check_message(message: &Message, term: Term) -> Result<(), Rejecte
             is_position(install.meta.position) && install.meta.position.term <= term
         }
         Message::NotMember(notice) => notice.configuration_index <= notice.commit,
+        Message::Disks(disks) => {
+            let is_complete = |binding: &DiskBinding| {
+                binding.incarnation != Incarnation::NONE && binding.disk != DiskId::NONE
+            };
+            disks.bindings.len() <= BINDINGS_MAX && disks.bindings.iter().all(is_complete)
+        }
         Message::PreVoteReply(_)
         | Message::VoteReply(_)
         | Message::TransferRefused(_)

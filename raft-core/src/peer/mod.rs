@@ -24,7 +24,7 @@ use crate::{
         replies::PendingReplies,
         silence::Silence,
     },
-    types::{Incarnation, Instant, LogIndex, NodeId},
+    types::{DiskId, Incarnation, Instant, LogIndex, NodeId},
 };
 
 /// Another node: a member, or a non-member that has sent a request.
@@ -56,6 +56,11 @@ pub(crate) struct Peer {
     /// Whether a disk with this id has been a witness. A leader clears the flag at a heartbeat once the
     /// peer has the data.
     pub(crate) may_hold_stubs: bool,
+    /// The disk that sent the peer's latest accepted message. A further message from that disk
+    /// needs no check against the bindings.
+    pub(crate) disk: DiskId,
+    /// While leading: whether the peer has shown that it has stored this node's bindings.
+    pub(crate) knows_disks: bool,
     /// The replication progress. Valid only on a leader.
     pub(crate) progress: Progress,
     /// Whether the peer is responsive. Valid only on a leader.
@@ -112,6 +117,8 @@ impl Peer {
             applied: LogIndex::ZERO,
             caught_up: false,
             may_hold_stubs: false,
+            disk: DiskId::NONE,
+            knows_disks: false,
             replied_at: OptionalInstant::NONE,
             content: Content::Full,
             counts_from: LogIndex::ZERO,
@@ -171,6 +178,7 @@ impl Peer {
         }
 
         self.caught_up = false;
+        self.knows_disks = false;
         self.declined_transfer = false;
         self.request_due = false;
         self.promise.forget();
@@ -202,6 +210,29 @@ impl Peer {
     /// been late, so the acknowledgement of a later round ends it.
     pub(crate) fn seems_wiped(&self) -> bool {
         self.progress.acked_round < self.progress.supply.proof_round
+    }
+
+    /// Returns whether the latest reply under this peer's incarnation came from a disk that lacks
+    /// what the peer has acknowledged.
+    pub(crate) fn is_wiped(&self) -> bool {
+        let round = self.progress.supply.wiped_round;
+        round > 0 && round >= self.progress.acked_round
+    }
+
+    /// Records that a reply to `round` contradicts the peer's acknowledgements. That shows a wipe
+    /// only if the reply is newer than all of them.
+    pub(crate) fn on_denied_ack(&mut self, round: u64) {
+        if (1..round).contains(&self.progress.acked_round) {
+            self.progress.supply.wiped_round = round;
+        }
+    }
+
+    /// Returns whether a leader should send its bindings to this peer.
+    pub(crate) fn awaits_disks(&self) -> bool {
+        self.disk != DiskId::NONE
+            && !self.knows_disks
+            && self.seat.is_member()
+            && !self.silence.is_silent()
     }
 
     /// Returns the incarnation of a replacement disk that has responded under this peer's id, while

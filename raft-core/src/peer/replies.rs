@@ -23,6 +23,8 @@ pub(crate) struct PendingReplies {
     /// The heartbeat round of the peer's append that this node must answer with `NeedSnapshot`,
     /// because it has no configuration yet.
     need_snapshot: Option<u64>,
+    /// Whether the peer must be sent this node's bindings.
+    disks: bool,
     /// The incarnation that last sent a request as leader or candidate, if it differs from the one
     /// on record, and otherwise 0.
     incarnation: Incarnation,
@@ -35,6 +37,7 @@ impl Empty for PendingReplies {
         stale_append: false,
         not_member: false,
         need_snapshot: None,
+        disks: false,
         incarnation: Incarnation::NONE,
     };
 }
@@ -44,12 +47,14 @@ impl PendingReplies {
     #[inline]
     pub(crate) const fn any(&self) -> bool {
         // Destructure exhaustively, so that a new field cannot be overlooked here.
-        let Self { vote, pre_vote, stale_append, not_member, need_snapshot, incarnation: _ } = self;
+        let Self { vote, pre_vote, stale_append, not_member, need_snapshot, disks, incarnation: _ } =
+            self;
         vote.is_some()
             || pre_vote.is_some()
             || *stale_append
             || *not_member
             || need_snapshot.is_some()
+            || *disks
     }
 
     /// Returns the incarnation to which replies go, or 0 if that is the one on record.
@@ -103,6 +108,15 @@ impl PendingReplies {
     /// Returns whether a `NotMember` was queued, and removes it.
     pub(crate) const fn take_not_member(&mut self) -> bool {
         core::mem::replace(&mut self.not_member, false)
+    }
+
+    pub(crate) const fn queue_disks(&mut self) {
+        self.disks = true;
+    }
+
+    /// Returns whether a `Disks` was queued, and removes it.
+    pub(crate) const fn take_disks(&mut self) -> bool {
+        core::mem::replace(&mut self.disks, false)
     }
 
     /// Queues a `StaleTerm` reply to an append or a snapshot with an older term.

@@ -47,6 +47,8 @@ pub(crate) struct SnapshotSupply {
     /// The round that the peer must acknowledge to show that it still has its disk, after an empty
     /// or different disk has replied in its place.
     pub(crate) proof_round: u64,
+    /// The latest round in which a wiped disk responded under the peer's incarnation, or 0.
+    pub(crate) wiped_round: u64,
     /// The log that the peer has reported while it lacked data.
     pub(crate) stored_log: Option<StoredLog>,
 }
@@ -78,6 +80,7 @@ impl Empty for SnapshotSupply {
         applied_earlier: LogIndex::ZERO,
         failed_transfer: 0,
         proof_round: 0,
+        wiped_round: 0,
         stored_log: None,
         matched_since: (LogIndex::ZERO, Instant(0)),
     };

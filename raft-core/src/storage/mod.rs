@@ -16,10 +16,10 @@ use core::{borrow::Borrow, fmt};
 use crate::{
     base::lazy::Lazy,
     log::{Entry, EntryKind, TermRun},
-    membership::configuration::Configuration,
+    membership::{configuration::Configuration, disks::Bindings},
     snapshot::meta::SnapshotMeta,
     types::{
-        BootId, ClusterId, GroupId, Incarnation, LogIndex, LogPosition, NodeId, Origin,
+        BootId, ClusterId, DiskId, GroupId, Incarnation, LogIndex, LogPosition, NodeId, Origin,
         RecoveryEpoch, Term,
     },
 };
@@ -92,6 +92,12 @@ pub struct HardState {
     /// returns. Allocated lazily, because the list is empty in most groups.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) markers: Lazy<Vec<LogIndex>>,
+    /// The id of this disk, which the node chooses at a boot [with a secret](Boot::with_secret).
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub disk: DiskId,
+    /// The disks of the peers, which [`HardState::disk_of`] looks up.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub(crate) bindings: Bindings,
 }
 
 /// The reason why a node is disabled. It is stored in the hard state and survives restarts.
@@ -115,8 +121,9 @@ pub enum DisableReason {
         /// The index of the skipped entry.
         index: LogIndex,
     },
-    /// The node's state can no longer be trusted. It is quarantined, and must be removed and added
-    /// again with a new incarnation.
+    /// The node's state can no longer be trusted, because it has diverged or its peers know another
+    /// disk under its incarnation. It is quarantined, and must be removed and added again with a
+    /// new incarnation.
     MustRejoin,
 }
 
@@ -131,7 +138,7 @@ impl fmt::Display for DisableReason {
                 write!(f, "the group skips entry {index}, which this node has already applied")
             }
             Self::MustRejoin => {
-                f.write_str("the node must be removed and added with a new incarnation")
+                f.write_str("the disk was wiped or has diverged; remove the node, and add it with a new incarnation")
             }
         }
     }
@@ -179,6 +186,25 @@ impl HardState {
             removed: LogIndex::ZERO,
             grown_bytes: 0,
             markers: Lazy::new(),
+            disk: DiskId::NONE,
+            bindings: Bindings::new(),
+        }
+    }
+
+    /// Returns the disk to which this node has bound an incarnation of the peer `node`, or `None`
+    /// if it has not learned of one. The node refuses any new disk under a bound incarnation.
+    #[must_use]
+    pub fn disk_of(&self, node: NodeId, incarnation: Incarnation) -> Option<DiskId> {
+        self.bindings.get(node, incarnation)
+    }
+
+    /// Gives this disk an id if it has none: `new` if it has never been used.
+    ///
+    /// That needs no write of its own. A new disk stores the id with its first term, before which
+    /// no peer binds it, and a used disk gets the same id at every boot.
+    pub(crate) fn name_disk(&mut self, new: DiskId) {
+        if self.disk == DiskId::NONE && new != DiskId::NONE {
+            self.disk = if self.term == Term::ZERO { new } else { DiskId::INHERITED };
         }
     }
 
@@ -267,6 +293,9 @@ pub struct Boot {
     /// The indexes between the snapshot and `applied` that the state machine was told to skip
     /// ([`crate::Apply::skipped`]). Empty for an in-memory state machine.
     pub skipped: Vec<LogIndex>,
+    /// The id that the disk gets if it is new, from [`Boot::with_secret`].
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub(crate) new_disk: DiskId,
 }
 
 impl Boot {
@@ -297,7 +326,20 @@ impl Boot {
             stubs: LogIndex::ZERO,
             last_label: Some(0),
             skipped: Vec::new(),
+            new_disk: DiskId::NONE,
         }
+    }
+
+    /// Supplies the random number from which a new disk derives its [`DiskId`], so that its peers
+    /// notice if it is ever wiped and keeps its incarnation. `driver::Journal::boot` does this.
+    ///
+    /// Call this at every boot. `secret` need not be stored, but must differ between the disks of a
+    /// node. Store the hard state whole, as [`HardState::encode`] returns it, because it holds the
+    /// ids of all disks.
+    #[must_use]
+    pub fn with_secret(mut self, secret: u64) -> Self {
+        self.new_disk = DiskId::from_secret(secret);
+        self
     }
 
     /// Creates the boot state by scanning `log`, which must yield all entries on disk in order.

@@ -57,10 +57,12 @@ pub(crate) struct HardFields {
     pub(crate) joined: bool,
     pub(crate) newcomer: bool,
     pub(crate) removed: LogIndex,
+    /// The digest of the peers' disks.
+    pub(crate) bindings: u64,
 }
 
 impl HardFields {
-    pub(crate) const fn of(hard: &HardState) -> Self {
+    pub(crate) fn of(hard: &HardState) -> Self {
         Self {
             term: hard.term,
             vote: hard.vote,
@@ -71,6 +73,7 @@ impl HardFields {
             joined: hard.joined,
             newcomer: hard.newcomer,
             removed: hard.removed,
+            bindings: hard.bindings.digest(),
         }
     }
 }

@@ -14,11 +14,12 @@ use super::{
     error::DecodeError,
     frame::{Flags, HEADER_BYTES, Header, validate_frame},
     message,
-    part::Fields,
+    part::{Fields, Part},
 };
 use crate::{
     base::cursor::{Cursor, CursorError},
     message::Envelope,
+    types::DiskId,
     wire::version::{NotInVersion, VERSION_MAX},
 };
 
@@ -150,12 +151,14 @@ fn decode_envelope(cursor: &mut Cursor, version: u8, speaks: u8) -> Result<Envel
     let message = message?;
     message::expressible(&message, version)?;
 
-    // Trailing bytes are allowed only from a sender with a newer version, which may have appended
-    // fields.
+    // Trailing bytes are allowed only from a sender that advertises more than version 1. They start
+    // with its disk id, and a later release may have appended further fields.
     if !cursor.is_empty() && speaks <= VERSION_MAX {
         let fault = CursorError::Trailing;
         return Err(DecodeError::Field { part: "Envelope.length", at: cursor.at(), fault });
     }
+    let from_disk =
+        if cursor.is_empty() { DiskId::NONE } else { DiskId::get(cursor).unwrap_or_default() };
     cursor.widen(outer);
 
     Ok(Envelope {
@@ -164,6 +167,7 @@ fn decode_envelope(cursor: &mut Cursor, version: u8, speaks: u8) -> Result<Envel
         epoch: head.epoch,
         from: head.from,
         from_incarnation: head.from_incarnation,
+        from_disk,
         to: head.to,
         to_incarnation: head.to_incarnation,
         term: head.term,

@@ -12,12 +12,12 @@ use super::{
     entries::ENTRIES_MAX,
     frame::{Flags, HEADER_BYTES, Header, reserve_header, seal},
     message,
-    part::{Fields, fields},
+    part::{Fields, Part, fields},
 };
 use crate::{
     message::{Envelope, Message},
-    types::{ClusterId, GroupId, Incarnation, NodeId, RecoveryEpoch, Term},
-    wire::version::{NotInVersion, VERSION_MAX, VERSION_MIN},
+    types::{ClusterId, DiskId, GroupId, Incarnation, NodeId, RecoveryEpoch, Term},
+    wire::version::{NotInVersion, SPEAKS_DISK_IDS, VERSION_MAX, VERSION_MIN},
 };
 
 /// The size of the length prefix of an envelope.
@@ -205,6 +205,11 @@ impl<'a> Batch<'a> {
         self.out.extend_from_slice(&[0; LENGTH_BYTES]);
         head(envelope).put(self.version, self.out);
         message::put(&envelope.message, self.version, self.out);
+        // A sender at level 0 cannot advertise that without inviting frames of version 1.
+        let states_disk = envelope.from_disk != DiskId::NONE && self.speaks > VERSION_MIN;
+        if states_disk {
+            envelope.from_disk.put(self.out);
+        }
         if self.body_bytes() > bytes_max as usize {
             self.out.truncate(start);
             return Err(EncodeError::TooLarge);
@@ -214,6 +219,9 @@ impl<'a> Batch<'a> {
         let length = u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes();
         for (to, from) in self.out.get_mut(start..).unwrap_or(&mut []).iter_mut().zip(length) {
             *to = from;
+        }
+        if states_disk {
+            self.speaks = self.speaks.max(SPEAKS_DISK_IDS);
         }
         self.envelopes = self.envelopes.saturating_add(1);
         Ok(())
@@ -288,5 +296,8 @@ pub fn explain(envelope: &Envelope, version: u8) -> Result<Explained, EncodeErro
     let mut visit = |name: &'static str, bytes: &[u8]| out.push((name, bytes.to_vec()));
     head(envelope).each(version, &mut visit);
     message::each(&envelope.message, version, &mut visit);
+    if envelope.from_disk != DiskId::NONE {
+        visit("Envelope.from_disk", &envelope.from_disk.0.to_le_bytes());
+    }
     Ok(out)
 }

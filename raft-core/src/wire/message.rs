@@ -6,14 +6,15 @@
 
 use alloc::vec::Vec;
 
-use super::part::{Fields, PartError, choice, fields, parts};
+use super::part::{Fields, Part, PartError, choice, fields, parts};
 use crate::{
-    base::cursor::Cursor,
+    base::cursor::{Cursor, CursorError},
     log::EntryRef,
+    membership::disks::BINDINGS_MAX,
     message::{
-        AppendEntries, AppendReply, AppendResult, InstallMeta, Message, NotMember, PreVote,
-        PreVoteReply, ReadIndex, ReadIndexReply, RequestVote, RoundId, TimeoutNow, TransferRefusal,
-        TransferRefused, VoteReply,
+        AppendEntries, AppendReply, AppendResult, DiskBinding, Disks, InstallMeta, Message,
+        NotMember, PreVote, PreVoteReply, ReadIndex, ReadIndexReply, RequestVote, RoundId,
+        TimeoutNow, TransferRefusal, TransferRefused, VoteReply,
     },
     types::LogIndex,
     wire::version::NotInVersion,
@@ -22,6 +23,11 @@ use crate::{
 parts!(RoundId {
     boot;
     number;
+});
+parts!(DiskBinding {
+    node;
+    incarnation;
+    disk;
 });
 choice!(AppendResult {
     0 => Matched { matched },
@@ -92,6 +98,26 @@ fields!(NotMember {
     commit;
     configuration_index;
 });
+fields!(Disks {
+    bindings;
+});
+
+/// The minimum encoded size of a binding: two numbers and a disk id.
+const BINDING_BYTES_MIN: usize = 6;
+
+impl Part for Vec<DiskBinding> {
+    fn put(&self, out: &mut Vec<u8>) {
+        (self.len() as u64).put(out);
+        for binding in self {
+            binding.put(out);
+        }
+    }
+
+    fn get(cursor: &mut Cursor) -> Result<Self, CursorError> {
+        let count = cursor.count(BINDING_BYTES_MIN, BINDINGS_MAX)?;
+        (0..count).map(|_| DiskBinding::get(cursor)).collect()
+    }
+}
 
 /// Declares the message kinds. Each line is `number Kind;`, with `since N` if wire version `N`
 /// introduced it.
@@ -167,6 +193,7 @@ kinds! {
     10 ReadIndexReply since 1;
     11 InstallMeta;
     12 NotMember;
+    13 Disks since 1;
 }
 
 /// Checks that `version` supports the kind of `message` and the kinds of all its entries.

@@ -14,7 +14,7 @@
 //!
 //! # let envelope = Envelope {
 //! #     cluster: ClusterId(1), group: GroupId(1), epoch: RecoveryEpoch::default(),
-//! #     from: NodeId(1), from_incarnation: Incarnation(1),
+//! #     from: NodeId(1), from_incarnation: Incarnation(1), from_disk: DiskId::NONE,
 //! #     to: NodeId(2), to_incarnation: Incarnation(1),
 //! #     term: Term(5), message: Message::VoteReply(VoteReply { granted: true }),
 //! # };

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use crate::{
     base::cursor::{Cursor, CursorError, put_u64},
     types::{
-        BootId, ClusterId, GroupId, Incarnation, LogIndex, LogPosition, NodeId, Origin,
+        BootId, ClusterId, DiskId, GroupId, Incarnation, LogIndex, LogPosition, NodeId, Origin,
         RecoveryEpoch, StageId, Term,
     },
 };
@@ -183,6 +183,16 @@ impl Part for u32 {
 
     fn get(cursor: &mut Cursor) -> Result<Self, CursorError> {
         Self::try_from(cursor.u64()?).map_err(|_| CursorError::Number)
+    }
+}
+
+impl Part for DiskId {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.0.to_le_bytes());
+    }
+
+    fn get(cursor: &mut Cursor) -> Result<Self, CursorError> {
+        cursor.u32_fixed().map(Self)
     }
 }
 

@@ -21,11 +21,11 @@ use crate::{
         lazy::Lazy,
     },
     log::{Entry, EntryKind},
-    membership::configuration::Configuration,
+    membership::{configuration::Configuration, disks::Bindings},
     settings::Settings,
     snapshot::meta::SnapshotMeta,
     storage::{DisableReason, HardState},
-    types::{LogIndex, LogPosition},
+    types::{DiskId, LogIndex, LogPosition},
 };
 
 /// The size of a record header in bytes: tag, format, two reserved zero bytes, body length and
@@ -37,7 +37,7 @@ pub(crate) const RECORD_BYTES_MAX: usize = 1 << 20;
 pub(super) const FORMAT: u8 = 1;
 /// The newest format version of the hard state. Each hard state is written in the oldest format
 /// that can represent it.
-const HARD_STATE_FORMAT: u8 = 3;
+const HARD_STATE_FORMAT: u8 = 4;
 
 const HARD_STATE: u8 = b'h';
 const SNAPSHOT_META: u8 = b's';
@@ -152,6 +152,8 @@ fields!(HardState {
     removed since 2 or LogIndex::ZERO;
     grown_bytes since 2 or 0;
     markers since 3 or Lazy::default();
+    disk since 4 or DiskId::NONE;
+    bindings since 4 or Bindings::new();
 });
 fields!(SnapshotMeta {
     position;
@@ -179,6 +181,16 @@ impl Part for Lazy<Vec<LogIndex>> {
             .map(|_| LogIndex::get(cursor))
             .collect::<Result<Vec<_>, _>>()
             .map(Self::of)
+    }
+}
+
+impl Part for Bindings {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.0.put(out);
+    }
+
+    fn get(cursor: &mut Cursor) -> Result<Self, CursorError> {
+        Part::get(cursor).map(|bindings| Self(Lazy::of(bindings)))
     }
 }
 

@@ -10,6 +10,10 @@ pub const VERSION_MIN: u8 = 0;
 /// The newest wire version that this release supports. It equals [`crate::Options::LEVEL_MAX`].
 pub const VERSION_MAX: u8 = 1;
 
+/// What a frame advertises if its envelopes may end with the sender's disk id. Earlier releases
+/// ignore those bytes, because the number is above their newest version. No body has this version.
+pub(super) const SPEAKS_DISK_IDS: u8 = 2;
+
 /// The error returned when a wire version cannot express a message.
 ///
 /// Dropping the message is safe, because Raft tolerates message loss. The peer receives what it

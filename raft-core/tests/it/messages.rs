@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use raft_core::{
-    AppendEntries, AppendReply, AppendResult, BootId, Entries, Entry, EntryKind, Envelope,
+    AppendEntries, AppendReply, AppendResult, BootId, DiskId, Entries, Entry, EntryKind, Envelope,
     Incarnation, LogIndex, LogPosition, Message, NodeId, PreVote, PreVoteReply, RequestVote,
     RoundId, Term, VoteReply,
 };
@@ -35,6 +35,7 @@ pub(crate) fn envelope(from: u64, to: u64, term: u64, message: Message) -> Envel
         epoch: hard.epoch,
         from: NodeId(from),
         from_incarnation: hard.incarnation,
+        from_disk: DiskId::NONE,
         to: NodeId(to),
         to_incarnation: Incarnation(0),
         term: Term(term),

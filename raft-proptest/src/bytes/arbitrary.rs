@@ -7,10 +7,10 @@
 use bytes::Bytes;
 use raft_core::{
     AppendEntries, AppendReply, AppendResult, BootId, ClusterId, Configuration, ConfigurationParts,
-    Entries, Entry, EntryKind, Envelope, GroupId, HardState, Incarnation, InstallMeta, LogIndex,
-    LogPosition, Message, NodeId, NotMember, Options, PreVote, PreVoteReply, ReadIndex,
-    ReadIndexReply, RecoveryEpoch, RequestVote, RoundId, Settings, SnapshotMeta, Term, TimeoutNow,
-    TransferRefusal, TransferRefused, VoteReply, wire,
+    DiskBinding, DiskId, Disks, Entries, Entry, EntryKind, Envelope, GroupId, HardState,
+    Incarnation, InstallMeta, LogIndex, LogPosition, Message, NodeId, NotMember, Options, PreVote,
+    PreVoteReply, ReadIndex, ReadIndexReply, RecoveryEpoch, RequestVote, RoundId, Settings,
+    SnapshotMeta, Term, TimeoutNow, TransferRefusal, TransferRefused, VoteReply, wire,
 };
 
 use super::source::Source;
@@ -193,9 +193,16 @@ pub fn message(source: &mut Source<'_>, around: &Around) -> Message {
             context: round(source, around),
             index: source.flag().then(|| LogIndex(source.near(around.last.index.0))),
         }),
-        17 | 18 => Message::InstallMeta(InstallMeta {
+        17 => Message::InstallMeta(InstallMeta {
             meta: Box::new(meta(source, around.last)),
             round: source.near(around.round),
+        }),
+        18 => Message::Disks(Disks {
+            bindings: vec![DiskBinding {
+                node: NodeId(source.near(2)),
+                incarnation: Incarnation(source.near(1)),
+                disk: DiskId(source.byte().into()),
+            }],
         }),
         _ => Message::NotMember(NotMember {
             commit: LogIndex(source.near(around.last.index.0)),
@@ -243,6 +250,7 @@ pub(crate) fn addressed(from: u64, to: u64, term: u64, message: Message) -> Enve
         epoch: RecoveryEpoch::default(),
         from: NodeId(from),
         from_incarnation: Incarnation(1),
+        from_disk: DiskId::NONE,
         to: NodeId(to),
         to_incarnation: Incarnation(1),
         term: Term(term),

@@ -9,10 +9,10 @@
 
 use proptest::prelude::*;
 use raft_core::{
-    AppendEntries, AppendReply, AppendResult, BootId, ConfigLevel, Envelope, InstallMeta, LogIndex,
-    LogPosition, Message, Node, NotMember, PreVote, PreVoteReply, ReadIndex, ReadIndexReply,
-    RequestVote, RoundId, SnapshotMeta, Term, TimeoutNow, TransferRefusal, TransferRefused,
-    VoteReply,
+    AppendEntries, AppendReply, AppendResult, BootId, ConfigLevel, DiskBinding, DiskId, Disks,
+    Envelope, Incarnation, InstallMeta, LogIndex, LogPosition, Message, Node, NodeId, NotMember,
+    PreVote, PreVoteReply, ReadIndex, ReadIndexReply, RequestVote, RoundId, SnapshotMeta, Term,
+    TimeoutNow, TransferRefusal, TransferRefused, VoteReply,
 };
 
 use super::{
@@ -237,6 +237,13 @@ pub enum Saying {
         /// The index of the sender's configuration, relative to the sender's commit index.
         configuration: Near,
     },
+    /// The sender's binding of the first incarnation of one node.
+    Disks {
+        /// The id of that node.
+        node: u64,
+        /// The id of its disk.
+        disk: u32,
+    },
 }
 
 /// A template for a message to node `n1`, with fields that are relative to that node's state.
@@ -381,6 +388,11 @@ impl Saying {
                 let configuration_index = LogIndex(configuration.resolve(commit.0));
                 Message::NotMember(NotMember { commit, configuration_index })
             }
+            Self::Disks { node, disk } => {
+                let (node, disk) = (NodeId(*node), DiskId(*disk));
+                let bindings = vec![DiskBinding { node, incarnation: Incarnation(1), disk }];
+                Message::Disks(Disks { bindings })
+            }
         }
     }
 }
@@ -493,6 +505,7 @@ fn rare(
         // Keep this message rare, because little happens in a run after the node has been removed.
         1 => (field(), field())
             .prop_map(|(commit, configuration)| Saying::NotMember { commit, configuration }),
+        1 => (1..5_u64, u32::from(!hostile)..5).prop_map(|(node, disk)| Saying::Disks { node, disk }),
     ]
     .boxed()
 }

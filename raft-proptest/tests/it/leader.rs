@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use proptest::{prelude::*, sample::Index};
 use raft_core::{
-    AppendReply, AppendResult, Boot, BootId, ClusterId, Envelope, Incarnation, Input, Instant,
-    LogIndex, Message, Node, NodeId, Options, Output, PersistAck, RecoveryEpoch, Role, Term,
-    VoteReply,
+    AppendReply, AppendResult, Boot, BootId, ClusterId, DiskId, Envelope, Incarnation, Input,
+    Instant, LogIndex, Message, Node, NodeId, Options, Output, PersistAck, RecoveryEpoch, Role,
+    Term, VoteReply,
 };
 use raft_proptest::{
     model::majority::{LeaderModel, is_majority},
@@ -48,6 +48,7 @@ fn receive(sender: u64, term: Term, message: Message) -> Input {
         epoch: RecoveryEpoch::default(),
         from: NodeId(sender),
         from_incarnation: Incarnation(1),
+        from_disk: DiskId::NONE,
         to: NodeId(1),
         to_incarnation: Incarnation(1),
         term,

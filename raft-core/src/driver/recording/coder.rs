@@ -11,9 +11,9 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::{entries::KnownEntries, state};
 use crate::{
-    AppendEntries, Apply, Entries, Entry, Envelope, Incarnation, Input, Instant, LogPosition,
-    Message, NodeId, Origin, Output, Persist, PersistAck, Priority, Proposal, PublishSnapshot,
-    ReadLevel, ReadRequest, ReadTicket, Ticket,
+    AppendEntries, Apply, DiskId, Entries, Entry, Envelope, Incarnation, Input, Instant,
+    LogPosition, Message, NodeId, Origin, Output, Persist, PersistAck, Priority, Proposal,
+    PublishSnapshot, ReadLevel, ReadRequest, ReadTicket, Ticket,
     base::cursor::{Cursor, CursorError, put_bytes},
     driver::{LogChange, NodeState, Step},
     output::PersistExtra,
@@ -43,6 +43,10 @@ const READ_READY: u8 = 4;
 /// The number of routes that a part remembers. Further ones are stored with each message.
 const ROUTES_MAX: usize = 127;
 
+/// The tag of a new route, and of one that is followed by the id of the sender's disk.
+const NEW_ROUTE: u8 = 0;
+const NEW_ROUTE_WITH_DISK: u8 = u8::MAX;
+
 /// The fields of an envelope that stay the same from message to message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Route {
@@ -60,7 +64,7 @@ struct Route {
 pub(super) struct Coder {
     now: Instant,
     state: NodeState,
-    routes: Vec<Route>,
+    routes: Vec<(Route, DiskId)>,
     known: KnownEntries,
 }
 
@@ -220,7 +224,8 @@ impl Coder {
             *envelope;
         let origin = Origin { cluster, group, epoch };
         let version = VERSION_MAX;
-        self.put_route(Route { version, origin, from, from_incarnation, to, to_incarnation }, out);
+        let route = Route { version, origin, from, from_incarnation, to, to_incarnation };
+        self.put_route(route, envelope.from_disk, out);
         envelope.term.put(out);
 
         out.push(message::kind(&envelope.message));
@@ -234,7 +239,7 @@ impl Coder {
     }
 
     fn get_envelope(&mut self, cursor: &mut Cursor) -> Result<Box<Envelope>, CursorError> {
-        let Route { version, origin, from, from_incarnation, to, to_incarnation } =
+        let (Route { version, origin, from, from_incarnation, to, to_incarnation }, from_disk) =
             self.get_route(cursor)?;
         let Origin { cluster, group, epoch } = origin;
         let term = Part::get(cursor)?;
@@ -252,6 +257,7 @@ impl Coder {
             epoch,
             from,
             from_incarnation,
+            from_disk,
             to,
             to_incarnation,
             term,
@@ -259,33 +265,43 @@ impl Coder {
         }))
     }
 
-    /// Appends the number of a known route, counted from 1, or else 0 and the route.
-    fn put_route(&mut self, route: Route, out: &mut Vec<u8>) {
-        match (1_u8..).zip(&self.routes).find(|(_, known)| **known == route) {
-            Some((number, _)) => out.push(number),
-            None => {
-                put_tagged(0, &route, out);
-                self.remember_route(route);
-            }
+    /// Appends the number of a known route, counted from 1, or else a tag and the route.
+    fn put_route(&mut self, route: Route, disk: DiskId, out: &mut Vec<u8>) {
+        if let Some((number, _)) = (1_u8..).zip(&self.routes).find(|(_, it)| **it == (route, disk))
+        {
+            out.push(number);
+            return;
         }
+
+        if disk == DiskId::NONE {
+            put_tagged(NEW_ROUTE, &route, out);
+        } else {
+            put_tagged(NEW_ROUTE_WITH_DISK, &route, out);
+            disk.put(out);
+        }
+        self.remember_route(route, disk);
     }
 
-    fn get_route(&mut self, cursor: &mut Cursor) -> Result<Route, CursorError> {
-        if let Some(at) = cursor.u8()?.checked_sub(1) {
-            return self.routes.get(usize::from(at)).copied().ok_or(CursorError::Value);
-        }
+    fn get_route(&mut self, cursor: &mut Cursor) -> Result<(Route, DiskId), CursorError> {
+        let (route, disk) = match cursor.u8()? {
+            NEW_ROUTE => (Route::get(cursor)?, DiskId::NONE),
+            NEW_ROUTE_WITH_DISK => (Route::get(cursor)?, DiskId::get(cursor)?),
+            number => {
+                let known = self.routes.get(usize::from(number.saturating_sub(1)));
+                return known.copied().ok_or(CursorError::Value);
+            }
+        };
 
-        let route = Route::get(cursor)?;
         if route.version > VERSION_MAX {
             return Err(CursorError::Tag(route.version));
         }
-        self.remember_route(route);
-        Ok(route)
+        self.remember_route(route, disk);
+        Ok((route, disk))
     }
 
-    fn remember_route(&mut self, route: Route) {
+    fn remember_route(&mut self, route: Route, disk: DiskId) {
         if self.routes.len() < ROUTES_MAX {
-            self.routes.push(route);
+            self.routes.push((route, disk));
         }
     }
 }

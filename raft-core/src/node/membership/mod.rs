@@ -2,6 +2,7 @@
 
 pub(crate) mod change;
 pub(crate) mod data_gate;
+pub(crate) mod disks;
 pub(crate) mod former_witness;
 pub(crate) mod guard;
 pub(crate) mod markers;

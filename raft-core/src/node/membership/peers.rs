@@ -66,6 +66,7 @@ impl Node {
         for peer in &mut self.peers {
             let old_seat = core::mem::replace(&mut peer.seat, configuration.seat(peer.id));
             peer.may_hold_stubs |= old_seat.is_witness();
+            peer.knows_disks = false;
 
             let seat = peer.seat;
             let listed = configuration.incarnation(peer.id);

@@ -95,7 +95,9 @@ mod tests {
         options::Options,
         output::Output,
         storage::{Boot, HardState},
-        types::{BootId, ClusterId, GroupId, Incarnation, Instant, NodeId, RecoveryEpoch, Term},
+        types::{
+            BootId, ClusterId, DiskId, GroupId, Incarnation, Instant, NodeId, RecoveryEpoch, Term,
+        },
     };
 
     /// Polls the node and acknowledges its writes until it emits no more.
@@ -124,6 +126,7 @@ mod tests {
             epoch: RecoveryEpoch::default(),
             from: NodeId(from),
             from_incarnation: Incarnation(1),
+            from_disk: DiskId::NONE,
             to: NodeId(1),
             to_incarnation: Incarnation(1),
             term: Term(1),

@@ -43,7 +43,14 @@ impl Node {
 
         match reply.result {
             AppendResult::Matched { matched } => self.on_matched(from, matched),
-            AppendResult::Refused { previous, hint } => self.on_refused(from, previous, hint),
+            AppendResult::Refused { previous, hint } => {
+                if let Some(peer) = self.peer_mut(from)
+                    && previous <= peer.progress.matched
+                {
+                    peer.on_denied_ack(reply.round);
+                }
+                self.on_refused(from, previous, hint);
+            }
             AppendResult::NeedSnapshot => {
                 self.on_need_snapshot(from, reply.applied, reply.round);
                 // A reply from an empty or unrecognized disk must not confirm leadership (a bug

@@ -39,6 +39,7 @@ impl Node {
             }
             self.note_peer_progress();
             self.schedule_removal_notices();
+            self.offer_disks();
             self.begin_round();
         }
     }

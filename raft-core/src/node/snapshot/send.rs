@@ -83,6 +83,7 @@ impl Node {
         let is_old_reply =
             (peer.seat.is_voter() && above == LogIndex::ZERO) || round <= peer.progress.acked_round;
         if peer.counted_match() > LogIndex::ZERO && above < peer.progress.matched && is_old_reply {
+            peer.on_denied_ack(round);
             return;
         }
 

@@ -5,3 +5,4 @@ pub(crate) mod lost_disk;
 pub(crate) mod lost_majority;
 pub(crate) mod restart;
 pub(crate) mod skip;
+pub(crate) mod wiped_disk;

@@ -11,8 +11,8 @@
 use std::{collections::BTreeSet, fmt::Write as _, fs, path::PathBuf};
 
 use raft_core::{
-    AppendReply, AppendResult, Envelope, InstallMeta, LogIndex, Membership, Message, Node, NodeId,
-    NotMember, PreVote, ReadIndex, ReadIndexReply, RequestVote, Role, SnapshotMeta, Term,
+    AppendReply, AppendResult, Disks, Envelope, InstallMeta, LogIndex, Membership, Message, Node,
+    NodeId, NotMember, PreVote, ReadIndex, ReadIndexReply, RequestVote, Role, SnapshotMeta, Term,
     TimeoutNow, TransferRefusal, TransferRefused, VoteReply,
 };
 
@@ -97,6 +97,7 @@ fn messages(scene: &Scene, term: Term) -> Vec<(&'static str, Message)> {
         ("", Message::ReadIndexReply(read_reply)),
         ("", Message::InstallMeta(InstallMeta { meta, round: 1 })),
         ("", Message::NotMember(not_member)),
+        ("", Message::Disks(Disks::default())),
     ]
 }
 

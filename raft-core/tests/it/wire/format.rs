@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use raft_core::{
-    AppendEntries, ClusterId, Configuration, Entries, Entry, EntryKind, Envelope, GroupId,
+    AppendEntries, ClusterId, Configuration, DiskId, Entries, Entry, EntryKind, Envelope, GroupId,
     HardState, Incarnation, LogIndex, LogPosition, Message, NodeId, Origin, RecoveryEpoch,
     RequestVote, Run, SnapshotMeta, Term,
     chunk::{ChunkMessage, ChunkRefusal, StreamId},
@@ -499,7 +499,30 @@ fn a_hard_state_is_written_in_the_oldest_format_that_represents_it() {
     record_format(&hard);
     hard.set_markers([12, 30].map(LogIndex).to_vec());
     record_format(&hard);
-    assert_eq!(formats, [1, 2, 3]);
+    hard.disk = DiskId(0xd15c);
+    record_format(&hard);
+    assert_eq!(formats, [1, 2, 3, 4]);
+}
+
+#[test]
+fn a_disk_id_is_sent_in_every_version_in_a_form_that_earlier_releases_ignore() {
+    let named = Envelope { from_disk: DiskId(0xd15c), ..vote_reply() };
+    let encode = |peers: &mut Peers| {
+        let mut out = Vec::new();
+        peers.encode(&named, &mut out).unwrap();
+        wire::decode(out.into()).unwrap()
+    };
+
+    // The first frame has version 0, and so have some frames to a peer that stays silent.
+    let mut peers = Peers::new(1);
+    let mut frames = vec![encode(&mut peers)];
+    peers.learn(named.to, 1);
+    frames.extend((0..=Peers::PATIENCE).map(|_| encode(&mut peers)));
+    assert_eq!((frames[0].version, frames[1].version, frames[9].version), (0, 1, 0));
+    assert!(frames.iter().all(|frame| frame.envelope == named && frame.speaks == 2));
+
+    let at_level_0 = encode(&mut Peers::new(0));
+    assert_eq!((at_level_0.speaks, at_level_0.envelope), (0, vote_reply()));
 }
 
 #[test]

@@ -8,10 +8,11 @@ use std::{fmt::Write as _, fs, path::PathBuf};
 use bytes::Bytes;
 use raft_core::{
     AppendEntries, AppendReply, AppendResult, BootId, ClusterId, Configuration, ConfigurationParts,
-    DisableReason, Entries, Entry, EntryKind, Envelope, GroupId, HardState, Incarnation, Input,
-    InstallMeta, Instant, LogIndex, LogPosition, Message, Node, NodeId, NotMember, Options, Origin,
-    Output, PreVote, PreVoteReply, ReadIndex, ReadIndexReply, RecoveryEpoch, RequestVote, RoundId,
-    SnapshotMeta, SnapshotTaken, Term, TimeoutNow, TransferRefusal, TransferRefused, VoteReply,
+    DisableReason, DiskBinding, DiskId, Disks, Entries, Entry, EntryKind, Envelope, GroupId,
+    HardState, Incarnation, Input, InstallMeta, Instant, LogIndex, LogPosition, Message, Node,
+    NodeId, NotMember, Options, Origin, Output, PreVote, PreVoteReply, ReadIndex, ReadIndexReply,
+    RecoveryEpoch, RequestVote, RoundId, SnapshotMeta, SnapshotTaken, Term, TimeoutNow,
+    TransferRefusal, TransferRefused, VoteReply,
     chunk::{ChunkMessage, ChunkRefusal, SnapshotDigest, StreamId},
     driver::Journal,
     wire,
@@ -36,6 +37,7 @@ pub(crate) fn envelope_of(message: Message) -> Envelope {
         epoch: RecoveryEpoch { number: 1, plan_id: 0x77 },
         from: NodeId(2),
         from_incarnation: Incarnation(0x21),
+        from_disk: DiskId::NONE,
         to: NodeId(3),
         to_incarnation: Incarnation(0x31),
         term: Term(9),
@@ -117,6 +119,13 @@ pub(crate) fn every_kind() -> Vec<Message> {
         Message::ReadIndexReply(ReadIndexReply { context: round(), index: Some(LogIndex(39)) }),
         Message::InstallMeta(InstallMeta { meta: Box::new(meta()), round: 0x0b }),
         Message::NotMember(NotMember { commit: LogIndex(39), configuration_index: LogIndex(12) }),
+        Message::Disks(Disks {
+            bindings: vec![DiskBinding {
+                node: NodeId(1),
+                incarnation: Incarnation(0x11),
+                disk: DiskId(0xd4d3_d2d1),
+            }],
+        }),
     ]
 }
 
@@ -388,7 +397,9 @@ fn journal_records() -> Vec<GoldenRecord> {
         ]
     };
 
-    let mut node = Node::boot(Options::default(), journal.boot().unwrap(), Instant(0)).unwrap();
+    // The hard state in these files has no disk id.
+    let options = crate::rig::with(|options| options.unique_incarnations = true);
+    let mut node = Node::boot(options, journal.boot().unwrap(), Instant(0)).unwrap();
     let now = node.deadline().unwrap();
     let mut reports = vec![Input::Tick];
     for number in 1..=3 {
@@ -460,6 +471,12 @@ fn frame_files() -> Vec<(String, String)> {
     let title = "VoteReply and TimeoutNow in one frame, version 0, from a sender that reads 1";
     let text = explain_frame(title, &frame, &[(&both[0], 0), (&both[1], 0)]);
     files.push(("v0_batch.hex".to_owned(), text));
+
+    let named = Envelope { from_disk: DiskId(0xe4e3_e2e1), ..both[0].clone() };
+    let mut frame = Vec::new();
+    wire::encode(&named, 0, &mut frame).unwrap();
+    let text = explain_frame("VoteReply with a disk id, version 0", &frame, &[(&named, 0)]);
+    files.push(("v0_disk_id.hex".to_owned(), text));
     files
 }
 

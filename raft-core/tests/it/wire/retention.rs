@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use raft_core::{
-    AppendEntries, ClusterId, Entries, Entry, EntryKind, Envelope, GroupId, Incarnation, LogIndex,
-    LogPosition, Message, NodeId, RecoveryEpoch, Term,
+    AppendEntries, ClusterId, DiskId, Entries, Entry, EntryKind, Envelope, GroupId, Incarnation,
+    LogIndex, LogPosition, Message, NodeId, RecoveryEpoch, Term,
     wire::{self, RecordError},
 };
 
@@ -22,6 +22,7 @@ fn owns_memory(shape: &[(EntryKind, usize)]) -> Vec<bool> {
         epoch: RecoveryEpoch::default(),
         from: NodeId(1),
         from_incarnation: Incarnation(1),
+        from_disk: DiskId::NONE,
         to: NodeId(2),
         to_incarnation: Incarnation(1),
         term: Term(1),

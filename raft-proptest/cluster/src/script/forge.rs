@@ -5,10 +5,10 @@
 //! matter to the test.
 
 use raft_core::{
-    AppendEntries, AppendReply, AppendResult, BootId, ClusterId, Entries, Envelope, GroupId,
-    Incarnation, InstallMeta, LogIndex, LogPosition, Message, NodeId, NotMember, Options, PreVote,
-    PreVoteReply, ReadIndex, ReadIndexReply, RequestVote, RoundId, SnapshotMeta, Term, TimeoutNow,
-    TransferRefusal, TransferRefused, VoteReply,
+    AppendEntries, AppendReply, AppendResult, BootId, ClusterId, DiskId, Entries, Envelope,
+    GroupId, Incarnation, InstallMeta, LogIndex, LogPosition, Message, NodeId, NotMember, Options,
+    PreVote, PreVoteReply, ReadIndex, ReadIndexReply, RequestVote, RoundId, SnapshotMeta, Term,
+    TimeoutNow, TransferRefusal, TransferRefused, VoteReply,
 };
 
 use super::{
@@ -205,6 +205,7 @@ pub(super) fn envelope(from: u64, to: u64, args: &mut Args<'_>) -> Result<Envelo
         epoch,
         from: NodeId(from),
         from_incarnation: Incarnation(args.get("from-life", hard.incarnation.0, number)?),
+        from_disk: DiskId::NONE,
         to: NodeId(args.get("claims-to", to, node)?),
         to_incarnation: Incarnation(args.get("to-life", 0, number)?),
         term,

@@ -173,6 +173,7 @@ pub(super) fn envelope(envelope: &Envelope, detail: bool) -> Result<String, Stri
         Message::NotMember(notice) => {
             format!("commit={} configuration={}", notice.commit, notice.configuration_index)
         }
+        Message::Disks(disks) => format!("bindings={}", disks.bindings.len()),
         other => return Err(unknown(other)),
     };
 
