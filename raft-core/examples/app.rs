@@ -68,16 +68,39 @@ impl Server {
         let mut messages = Vec::new();
         while let Some(event) = self.replica.poll() {
             let input = match self.handler.pass(event) {
-                Some(Event::Output(Output::Persist(write))) => {
-                    // a real driver writes to disk: see three_nodes_on_disk.rs
-                    self.log.write(&write)?;
-                    Input::Persisted(write.ack)
-                }
-                Some(Event::Output(Output::ReadEntries(request))) => self.log.answer(&request),
-                Some(Event::Output(Output::Send(envelope))) => {
-                    messages.push((envelope.to, Input::Receive(envelope)));
-                    continue;
-                }
+                Some(Event::Output(output)) => match output {
+                    Output::Persist(write) => {
+                        // a real driver writes to disk: see raft-core/tokio-driver
+                        self.log.write(&write)?;
+                        Input::Persisted(write.ack)
+                    }
+                    Output::ReadEntries(request) => self.log.answer(&request),
+                    Output::Send(envelope) => {
+                        messages.push((envelope.to, Input::Receive(envelope)));
+                        continue;
+                    }
+                    Output::CompactTo(index) => {
+                        self.log.compact_to(index)?;
+                        continue;
+                    }
+                    Output::Halted(reason) => return Err(reason.into()),
+                    // The replica and the handler have handled these, or they are notifications.
+                    Output::Apply(_)
+                    | Output::TakeSnapshot { .. }
+                    | Output::InstallSnapshot(_)
+                    | Output::Admitted { .. }
+                    | Output::Outcome { .. }
+                    | Output::OperationEnded { .. }
+                    | Output::ReadReady { .. }
+                    | Output::ReadFailed { .. }
+                    | Output::RoleChanged { .. }
+                    | Output::ConfigChanged(_)
+                    | Output::LifecycleChanged { .. }
+                    | Output::Note(_) => continue,
+                    Output::SendSnapshot(_) | Output::DiscardSnapshot(_) => {
+                        unreachable!("no node falls far enough behind")
+                    }
+                },
                 Some(Event::Save(save)) => {
                     let (image, meta, taken) = save.finish();
                     self.log.snapshot_taken(meta.clone())?;

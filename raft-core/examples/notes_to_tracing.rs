@@ -70,7 +70,23 @@ impl Cluster {
                     }
                     Output::RoleChanged { role, term } => info!(%role, %term, "role changed"),
                     Output::Note(note) => trace(*note),
-                    _ => {}
+                    Output::Halted(reason) => panic!("the node halted: {reason}"),
+                    // No caller waits for these results, and notifications need no action.
+                    Output::Admitted { .. }
+                    | Output::Outcome { .. }
+                    | Output::OperationEnded { .. }
+                    | Output::ReadReady { .. }
+                    | Output::ReadFailed { .. }
+                    | Output::ConfigChanged(_)
+                    | Output::LifecycleChanged { .. } => {}
+                    Output::ReadEntries(_)
+                    | Output::CompactTo(_)
+                    | Output::TakeSnapshot { .. }
+                    | Output::SendSnapshot(_)
+                    | Output::InstallSnapshot(_)
+                    | Output::DiscardSnapshot(_) => {
+                        unreachable!("the log is too short; raft-core/tokio-driver handles these")
+                    }
                 }
             }
         }

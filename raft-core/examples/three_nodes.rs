@@ -32,7 +32,24 @@ impl Cluster {
                     println!("n{} reads at index {index}: {:?}", at + 1, self.machines[at]);
                     continue;
                 }
-                _ => continue,
+                Output::Halted(reason) => panic!("n{} halted: {reason}", at + 1),
+                // No caller waits for these results, and notifications need no action.
+                Output::Admitted { .. }
+                | Output::Outcome { .. }
+                | Output::OperationEnded { .. }
+                | Output::ReadFailed { .. }
+                | Output::RoleChanged { .. }
+                | Output::ConfigChanged(_)
+                | Output::LifecycleChanged { .. }
+                | Output::Note(_) => continue,
+                Output::ReadEntries(_)
+                | Output::CompactTo(_)
+                | Output::TakeSnapshot { .. }
+                | Output::SendSnapshot(_)
+                | Output::InstallSnapshot(_)
+                | Output::DiscardSnapshot(_) => {
+                    unreachable!("the log is too short; raft-core/tokio-driver handles these")
+                }
             };
 
             if self.down != Some(to) {

@@ -579,6 +579,8 @@ impl fmt::Display for HaltReason {
     }
 }
 
+impl core::error::Error for HaltReason {}
+
 /// The reason why the outcome of an accepted proposal or operation is unknown. The request may have
 /// taken effect, or may still do so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -599,6 +601,20 @@ pub enum UnknownReason {
     /// node restarts.
     ApplyHalted,
 }
+
+impl fmt::Display for UnknownReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::LeadershipLost => "this node lost leadership before it learned the outcome",
+            Self::CoveredBySnapshot => "a snapshot from the leader replaced the entry",
+            Self::Halted => "this node halted",
+            Self::Shutdown => "this node was shut down",
+            Self::ApplyHalted => "the state machine failed at this entry or an earlier one",
+        })
+    }
+}
+
+impl core::error::Error for UnknownReason {}
 
 /// The reason why an accepted read failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -630,6 +646,26 @@ pub enum ReadFailure {
     Panicked,
 }
 
+impl fmt::Display for ReadFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::LeadershipLost => {
+                f.write_str("this node lost leadership or its leader; retry at the new leader")
+            }
+            Self::Transferring { to } => text::transferring(f, Some(*to)),
+            Self::NotConfirmed => f.write_str("the leader did not confirm the read; retry later"),
+            Self::DeadlinePassed => f.write_str(text::DEADLINE_PASSED),
+            Self::Halted => f.write_str(text::HALTED),
+            Self::ApplyHalted => {
+                f.write_str("this node's state machine has stopped; retry at another node")
+            }
+            Self::Panicked => f.write_str("the state machine failed to evaluate the query"),
+        }
+    }
+}
+
+impl core::error::Error for ReadFailure {}
+
 /// The reason why an accepted operation, such as a configuration change or a leadership transfer,
 /// did not succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -658,6 +694,29 @@ pub enum OperationFailure {
     /// never used before.
     Emptied,
 }
+
+impl fmt::Display for OperationFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Superseded => {
+                f.write_str("a new leader overwrote the operation's entry; retry at the new leader")
+            }
+            Self::Unknown(why) => {
+                write!(f, "the operation may or may not take effect, because {why}")
+            }
+            Self::Refused(why) => write!(f, "the leadership transfer was rejected: {why}"),
+            Self::TimedOut => f.write_str("the leadership transfer timed out; retry it"),
+            Self::Cancelled => f.write_str("the leadership transfer was cancelled"),
+            Self::Overruled => f.write_str("a later change of the members cancelled this one"),
+            Self::Emptied => f.write_str(
+                "the member has an empty disk but its old incarnation; remove it, and add it \
+                 with a new incarnation",
+            ),
+        }
+    }
+}
+
+impl core::error::Error for OperationFailure {}
 
 /// The reason why a node cannot serve lease reads now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -725,3 +784,11 @@ pub struct ApplyFailure {
     /// being read back from disk.
     pub digest: Option<u64>,
 }
+
+impl fmt::Display for ApplyFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the state machine failed to apply entry {}", self.index)
+    }
+}
+
+impl core::error::Error for ApplyFailure {}

@@ -55,7 +55,15 @@
 //!                 node.step(now, Input::Applied(last.unwrap_or_default()))?;
 //!             }
 //!             Output::Send(envelope) => drop(envelope), // to the network; losing it is safe
-//!             _ => {}
+//!             Output::Halted(reason) => return Err(reason.into()),
+//!             // Notifications need no action.
+//!             Output::RoleChanged { .. } | Output::ConfigChanged(_)
+//!             | Output::LifecycleChanged { .. } | Output::Note(_) => {}
+//!             // The results of other requests, and the duties that come with a longer log.
+//!             Output::Admitted { .. } | Output::Outcome { .. } | Output::OperationEnded { .. }
+//!             | Output::ReadReady { .. } | Output::ReadFailed { .. } | Output::ReadEntries(_)
+//!             | Output::CompactTo(_) | Output::TakeSnapshot { .. } | Output::SendSnapshot(_)
+//!             | Output::InstallSnapshot(_) | Output::DiscardSnapshot(_) => unreachable!(),
 //!         }
 //!     }
 //! }
@@ -63,7 +71,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! For a complete driver with snapshots and real files, see `examples/three_nodes_on_disk.rs`.
+//! For a complete driver with snapshots and real files, see `raft-core/tokio-driver`.
 //!
 //! # Tour of the crate
 //!
@@ -111,6 +119,11 @@ extern crate alloc;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/embed/driver.md")]
 struct DriverGuide;
+
+/// Runs the migration from raft-rs as a test.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/embed/from-raft-rs.md")]
+struct FromRaftRs;
 
 /// Runs the examples of the operating procedures as tests.
 #[cfg(doctest)]
@@ -192,7 +205,7 @@ pub use snapshot::{
 };
 pub use status::{Counters, Health, Look, PeerStatus, Queues, Stall, Status};
 pub use storage::{
-    Boot, DisableReason, HardState,
+    Boot, BootState, DisableReason, HardState,
     fetch::{FetchFailure, FetchId, FetchPurpose},
     recover::BootError,
     write_queue::PersistAck,

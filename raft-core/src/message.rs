@@ -4,6 +4,7 @@
 //! the sender's term. Any message may be lost, duplicated, reordered or delayed without bound.
 
 use alloc::{boxed::Box, vec::Vec};
+use core::fmt;
 
 use crate::{
     log::Entries,
@@ -312,6 +313,17 @@ pub enum TransferRefusal {
     /// to lead.
     Ineligible,
 }
+
+impl fmt::Display for TransferRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::LogDiffers => "the target's log differs from the leader's",
+            Self::Ineligible => "the target cannot lead; choose another voter",
+        })
+    }
+}
+
+impl core::error::Error for TransferRefusal {}
 
 /// A follower's request for the index that a linearizable read must wait for (thesis §6.4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

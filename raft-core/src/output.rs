@@ -28,9 +28,12 @@ use crate::{
 /// Each variant states whether it belongs to the *write queue*, the *apply queue* or neither, and
 /// which input acknowledges it. [The driver contract](crate#the-driver-contract) defines the
 /// ordering and durability rules for those queues.
+///
+/// The enum is exhaustive, so match it without a `_` arm, and the compiler reports each duty that
+/// the driver has forgotten. A release that adds a duty is a breaking release. New notifications,
+/// which a driver may ignore, become variants of [`Note`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[non_exhaustive]
 pub enum Output {
     /// Asks the driver to write a snapshot reference, log changes and hard state to disk
     /// atomically. See [`Persist`] for the steps.
@@ -184,7 +187,8 @@ pub enum Output {
     ///
     /// Unordered, with no acknowledgement.
     Halted(HaltReason),
-    /// A diagnostic note for traces, emitted only if `Options::notes` is set.
+    /// A notification that the driver may ignore. The diagnostic notes for traces are emitted only
+    /// if `Options::notes` is set.
     ///
     /// Unordered, with no acknowledgement.
     Note(Box<Note>),
@@ -297,7 +301,7 @@ pub struct Apply {
     ///
     /// The state machine must not execute the entry, but the driver acknowledges it with
     /// `Input::Applied` as usual. A state machine that persists its applied index must also persist
-    /// which recent indexes it skipped, for [`crate::Boot::skipped`].
+    /// which recent indexes it skipped, for [`crate::Boot::with_skipped`].
     pub skipped: bool,
 }
 

@@ -6,6 +6,7 @@
 //! settings regardless of its own options.
 
 use alloc::vec::Vec;
+use core::fmt;
 
 use bytes::Bytes;
 
@@ -114,6 +115,21 @@ pub enum DecodeSettingsError {
     /// There are unexpected bytes after the settings.
     Trailing,
 }
+
+impl fmt::Display for DecodeSettingsError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Format(found) => write!(
+                f,
+                "the settings have the unsupported format {found}; run the release that wrote them"
+            ),
+            Self::Bytes(error) => write!(f, "the settings are corrupt: {error}"),
+            Self::Trailing => f.write_str("the settings are followed by unexpected bytes"),
+        }
+    }
+}
+
+impl core::error::Error for DecodeSettingsError {}
 
 impl From<CursorError> for DecodeSettingsError {
     fn from(error: CursorError) -> Self {

@@ -86,12 +86,26 @@ pub enum End {
     Gone,
 }
 
+impl End {
+    /// Returns whether the request may have taken effect or may still do so. Never report such a
+    /// request as failed, because a client that retries it can have it applied twice.
+    #[must_use]
+    pub const fn is_unknown(&self) -> bool {
+        matches!(
+            self,
+            Self::NotApplied(Outcome::Unknown(_))
+                | Self::Failed(OperationFailure::Unknown(_))
+                | Self::Gone
+        )
+    }
+}
+
 impl fmt::Display for End {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let unknown = "the request may have taken effect, or may take effect later";
         match self {
             Self::Readable { index, .. } => write!(f, "readable at {index}"),
-            Self::Unreadable(why) => write!(f, "the read failed ({why:?}); retry it"),
+            Self::Unreadable(why) => write!(f, "the read failed: {why}"),
             Self::Skipped => {
                 f.write_str("the command was skipped by the cluster and has no effect")
             }
@@ -106,7 +120,7 @@ impl fmt::Display for End {
                 write!(f, "the outcome is unknown ({why:?}): {unknown}")
             }
             Self::Done(index) => write!(f, "the operation completed at index {index}"),
-            Self::Failed(why) => write!(f, "the operation failed: {why:?}"),
+            Self::Failed(why) => write!(f, "{why}"),
             Self::Gone => write!(f, "the node has stopped: {unknown}"),
         }
     }
@@ -187,7 +201,8 @@ impl<C> core::error::Error for TurnedAway<C> {}
 ///             node.step(now, Input::Applied(apply.entries.last().unwrap_or_default().index))?;
 ///         }
 ///         # Output::Persist(write) => drop(node.step(now, Input::Persisted(write.ack))?),
-///         _ => {}
+///         # _ => {}
+///         // and so on for the other outputs
 ///     }
 /// }
 /// # }

@@ -152,8 +152,8 @@ impl core::error::Error for DriverError {}
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum JournalError {
-    /// The file is empty, which a journal never is, so the disk has lost it. Remove the node from
-    /// its group and add it again with a new incarnation.
+    /// The file is empty, which a journal never is, or a store has snapshots but no journal. The
+    /// disk has lost data, so remove the node from its group and add it again with a new incarnation.
     Empty,
     /// A record that was durable is corrupt or missing. Restore the file's exact contents, or remove
     /// the node from its group and add it again with a new incarnation.
@@ -182,6 +182,8 @@ pub enum JournalError {
         /// The inconsistency.
         why: DriverError,
     },
+    /// [`Scan::finish`](super::Scan::finish) was called while the scan still wanted a segment.
+    Unread,
 }
 
 impl fmt::Display for JournalError {
@@ -208,6 +210,9 @@ impl fmt::Display for JournalError {
             Self::Contradiction { at, why } => {
                 write!(f, "invalid journal record at byte {at}: {why}")
             }
+            Self::Unread => f.write_str(
+                "the scan has not read all segments; call `push` until `wanted` returns `None`",
+            ),
         }
     }
 }

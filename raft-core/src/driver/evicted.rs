@@ -1,5 +1,4 @@
-//! The summary of the entries at the start of a log that are stored in a database but no longer in
-//! memory.
+//! The summary of the entries at the start of a log that are stored but no longer in memory.
 
 use alloc::vec::Vec;
 
@@ -7,7 +6,7 @@ use bytes::Bytes;
 
 use crate::{
     log::{Entry, EntryRef, Run, TermRun},
-    storage::Boot,
+    storage::BootState,
     types::{LogIndex, LogPosition},
 };
 
@@ -21,8 +20,10 @@ pub(super) struct Evicted {
     marks: Vec<(LogPosition, Entry)>,
     /// An upper bound on the index of the last entry without its payload, or 0.
     last_stub: LogIndex,
-    /// The timestamp and the label of the last entry, unless a truncation has removed that entry.
-    end: Option<(u64, u64)>,
+    /// An upper bound on the timestamp of the last entry, which is exact unless it was truncated.
+    last_stamp: u64,
+    /// The label of the last entry, unless a truncation has removed that entry.
+    last_label: Option<u64>,
 }
 
 impl Evicted {
@@ -31,7 +32,8 @@ impl Evicted {
         last: LogIndex::ZERO,
         marks: Vec::new(),
         last_stub: LogIndex::ZERO,
-        end: None,
+        last_stamp: 0,
+        last_label: None,
     };
 
     /// Adds `run`, which follows the entries evicted so far.
@@ -40,7 +42,8 @@ impl Evicted {
             self.terms.push(TermRun { first: run.first(), term: run.term() });
         }
         self.last = run.last();
-        self.end = run.newest().map(|entry| (entry.stamp, entry.label));
+        self.last_stamp = run.newest().map_or(0, |entry| entry.stamp);
+        self.last_label = run.newest().map(|entry| entry.label);
 
         if run.is_plain() {
             return;
@@ -69,7 +72,7 @@ impl Evicted {
     pub(super) fn truncate(&mut self, from: LogIndex) {
         self.terms.retain(|run| run.first < from);
         self.marks.retain(|(position, _)| position.index < from);
-        self.end = self.end.filter(|_| self.last < from);
+        self.last_label = self.last_label.filter(|_| self.last < from);
         self.last = self.last.min(from.prev());
         self.last_stub = self.last_stub.min(from.prev());
     }
@@ -91,7 +94,7 @@ impl Evicted {
     }
 
     /// Completes `boot`, which was built from [`Evicted::marks`] and the entries in memory.
-    pub(super) fn complete(&self, boot: &mut Boot) {
+    pub(super) fn complete(&self, boot: &mut BootState) {
         let Some(first_term) = self.terms.first() else { return };
         let Some(last) = self.last() else { return };
 
@@ -100,8 +103,8 @@ impl Evicted {
         boot.first = first_term.first;
         if boot.last <= last.index {
             boot.last = last.index;
-            boot.last_stamp = self.end.map_or(boot.last_stamp, |(stamp, _)| stamp);
-            boot.last_label = self.end.map(|(_, label)| label);
+            boot.last_stamp = self.last_stamp;
+            boot.last_label = self.last_label;
         }
         if self.last_stub >= first_term.first {
             boot.stubs = boot.stubs.max(self.last_stub);

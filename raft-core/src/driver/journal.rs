@@ -6,6 +6,8 @@
 //! atomically replacing the file.
 
 mod database;
+mod scan;
+mod segments;
 
 use alloc::{sync::Arc, vec, vec::Vec};
 
@@ -13,7 +15,7 @@ use super::{
     SnapshotFile, StoredSnapshot,
     error::{DriverError, JournalError},
     log::{MemoryLog, run_bytes},
-    replay::{Recovered, replay},
+    replay::{Recovered, Replay},
     snapshots::Snapshots,
 };
 use crate::{
@@ -35,6 +37,9 @@ use crate::{
 };
 pub use database::Changes;
 use database::Database;
+pub use scan::Scan;
+use segments::Segments;
+pub use segments::{Segment, SegmentRead};
 
 /// The maximum payload of one record in bytes, unless a single entry is larger. A piece of a batch
 /// ends with the record that reaches this size.
@@ -65,8 +70,9 @@ const WASTE_BYTES_MIN: u64 = 1 << 16;
 /// 3. When the node has no more outputs, write and sync the [`Journal::next_batch`]. Then pass the
 ///    inputs that [`Journal::synced`] returns to the node.
 ///
-/// The [module documentation](crate::driver) has a complete example. To store the journal in a
-/// database instead, see [`Journal::in_database`].
+/// The [module documentation](crate::driver) has a complete example. To keep older entries out of
+/// memory, or to use a key-value database, start from a [`Scan`] instead of step 1. For a database
+/// that must hold each entry under its index, see [`Journal::in_database`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Journal {
@@ -110,9 +116,9 @@ pub struct Journal {
     /// The approximate size of the current file in bytes.
     file_bytes: u64,
     torn_bytes: u64,
-    /// The file size at which a new segment is started, or 0 if the journal is a single file.
+    /// The files of a journal that came from a [`Scan`], or `None` for a single file.
     #[cfg_attr(feature = "serde", serde(default))]
-    segment_bytes: u64,
+    segments: Option<Segments>,
     /// The index up to which the files match the in-memory log.
     #[cfg_attr(feature = "serde", serde(default))]
     written: LogIndex,
@@ -139,9 +145,8 @@ pub struct Journal {
 #[must_use = "write it, sync the file, and give it back to `Journal::synced`"]
 pub struct Batch {
     head: Option<JournalHead>,
-    /// Whether a new file is a segment that depends on the preceding ones.
-    #[cfg_attr(feature = "serde", serde(default, rename = "goes_on"))]
-    is_continuation: bool,
+    segment: Segment,
+    obsolete: Vec<Segment>,
     writes: Vec<JournalWrite>,
     reports: Vec<Input>,
     /// The log's compaction point when the batch was created.
@@ -193,29 +198,12 @@ impl Eq for InstanceId {}
 impl Batch {
     /// Returns whether the batch must be written to a new file instead of being appended.
     ///
-    /// To replace a single-file journal, write the pieces to a temporary file, sync it, rename it
-    /// over the old file, and sync the directory. The old file stays valid until the rename, so a
-    /// crash loses nothing.
+    /// The new file must appear atomically, and replaces any file with the name of
+    /// [`Batch::segment`]. Write the pieces to a temporary file, sync it, rename it, and sync the
+    /// directory. The old file stays valid until the rename, so a crash loses nothing.
     #[must_use]
     pub const fn is_new_file(&self) -> bool {
         self.head.is_some()
-    }
-
-    /// For a journal [in segments](Journal::in_segments), returns the index after which this
-    /// batch's new file continues the previous one. The earlier files must be kept until
-    /// [`Batch::log_begins_above`] has reached that index.
-    ///
-    /// Returns `None` if the batch starts no new file, or starts one that is complete in itself.
-    #[must_use]
-    pub fn goes_on_above(&self) -> Option<LogIndex> {
-        let head = self.head.as_ref()?;
-        self.is_continuation.then_some(head.base)
-    }
-
-    /// Returns the index up to which no entries are needed once this batch is durable.
-    #[must_use]
-    pub const fn log_begins_above(&self) -> LogIndex {
-        self.base
     }
 
     /// Iterates over the bytes to write, in pieces of about 1 MiB that are encoded on demand.
@@ -279,9 +267,12 @@ impl Journal {
     /// Returns a [`JournalError`] if the file is empty, corrupt or unreadable. Do not boot from the
     /// disk or modify it; each variant describes the remedy.
     pub fn open(file: &[u8]) -> Result<Self, JournalError> {
-        let Recovered { file, boot, log, snapshots, torn_bytes } = replay(file)?;
+        Replay::start(file)?.finish().map(Self::recovered)
+    }
+
+    fn recovered(Recovered { file, boot, log, snapshots, torn_bytes }: Recovered) -> Self {
         let boot = BootId(boot.0.saturating_add(1));
-        Ok(Self { torn_bytes, ..Self::for_boot(log, snapshots, boot, file) })
+        Self { torn_bytes, ..Self::for_boot(log, snapshots, boot, file) }
     }
 
     /// Turns the journal of a copied disk into that of a new single-voter group, as
@@ -323,25 +314,13 @@ impl Journal {
             boot_phase: BootPhase::NotDurable,
             file_bytes: 0,
             torn_bytes: 0,
-            segment_bytes: 0,
+            segments: None,
             written: LogIndex::ZERO,
             file_base: LogIndex::ZERO,
             discards: 0,
             sending: Vec::new(),
             database: None,
         }
-    }
-
-    /// Splits the journal into segment files of about `bytes` each, so that compaction deletes old
-    /// files instead of rewriting the log. 0 selects a single file.
-    ///
-    /// Each new segment [continues](Batch::goes_on_above) the previous one, and only the first
-    /// batch of a boot rewrites everything. To recover, pass the remaining segments to
-    /// [`Journal::open`] concatenated, oldest first.
-    #[must_use]
-    pub const fn in_segments(mut self, bytes: u64) -> Self {
-        self.segment_bytes = bytes;
-        self
     }
 
     /// Returns the number of bytes at the end of the opened file that were ignored as a torn write.
@@ -364,7 +343,7 @@ impl Journal {
             BootPhase::Booted => return Err(DriverError::BootedAlready),
         }
 
-        // Derive the seed from the file id, which is random and changes with each boot. Otherwise
+        // Derive the seed from the file id, which is random. Otherwise
         // groups with the same node ids that restart together would use the same election timeouts.
         Ok(self.log.boot(self.boot, mix(self.file, SEED_SALT)).with_secret(self.file))
     }
@@ -439,6 +418,8 @@ impl Journal {
 
     /// Returns the input that responds to a [`ReadEntries`] request. The node may reject it as
     /// stale if the range has since been truncated or compacted, which is harmless.
+    ///
+    /// If the journal came from a [`Scan`], try [`Journal::segment_for`] first.
     #[must_use]
     pub fn answer(&self, request: &ReadEntries) -> Input {
         self.log.answer(request)
@@ -487,35 +468,40 @@ impl Journal {
         self.written = self.log.last().index;
 
         let head = needs_new_file.then(|| self.head(self.file_base, writes.len() as u64));
-        let is_continuation = self.continues_in_segments();
-        Some(Batch { head, is_continuation, writes, ..self.start_batch() })
-    }
-
-    /// Returns whether a new file would continue the current one instead of replacing it.
-    fn continues_in_segments(&self) -> bool {
-        self.segment_bytes > 0 && self.boot_phase != BootPhase::NotDurable
+        let mut batch = Batch { head, writes, ..self.start_batch() };
+        if let Some(segments) = &mut self.segments {
+            batch.segment = segments.current();
+            batch.obsolete = segments.take_obsolete(batch.base);
+        }
+        Some(batch)
     }
 
     fn should_rotate_file(&self) -> bool {
-        if self.continues_in_segments() {
-            // Also start a new segment if a truncation reaches into an earlier one, because a
-            // segment never modifies another.
-            self.file_bytes >= self.segment_bytes || self.written < self.file_base
-        } else {
+        let Some(segments) = &self.segments else {
             // Rewrite the file when more than half of it is obsolete.
             let live_bytes = self.log.bytes().saturating_add(WASTE_BYTES_MIN);
-            self.file_bytes >= live_bytes.saturating_mul(2)
-        }
+            return self.file_bytes >= live_bytes.saturating_mul(2);
+        };
+
+        let is_full = self.file_bytes >= segments.bytes_max && !self.reports.is_empty();
+        // A segment never modifies another.
+        let truncates_earlier_segment = self.written < self.file_base;
+        // Compaction can delete only whole segments.
+        let has_snapshot = self.unbatched.iter().any(|write| write.snapshot.is_some());
+        is_full || truncates_earlier_segment || has_snapshot
     }
 
     /// Switches to a new file, and returns the records that follow its header.
     fn start_file(&mut self) -> Vec<JournalWrite> {
-        let is_continuation = self.continues_in_segments();
+        let is_continuation = self.segments.is_some();
         let previous_writes = self.number;
         let base = self.log.first().prev();
 
         self.file = mix(self.file, self.boot.0);
         self.file_base = if is_continuation { self.written.max(base) } else { base };
+        if let Some(segments) = &mut self.segments {
+            self.file = segments.start(self.file, self.file_base);
+        }
         self.file_bytes = 0;
         self.number = 0;
         // The file is built from the in-memory log, which already includes these writes.
@@ -569,7 +555,8 @@ impl Journal {
 
         Batch {
             head: None,
-            is_continuation: false,
+            segment: Segment::default(),
+            obsolete: Vec::new(),
             writes: Vec::new(),
             reports: core::mem::take(&mut self.reports),
             base: self.log.first().prev(),

@@ -81,7 +81,7 @@ pub struct MemoryLog {
     bytes: u64,
     /// The token of the latest write of this boot.
     newest: Option<PersistAck>,
-    /// The entries between `base` and `runs`, which only a journal's database holds.
+    /// The entries between `base` and `runs`, which only a journal's store holds.
     #[cfg_attr(feature = "serde", serde(skip))]
     evicted: Evicted,
 }
@@ -482,7 +482,7 @@ impl MemoryLog {
         let forked = fork(options, self.summary(BootId::default(), 0), to)?;
         let entries = Entries::collect([forked.entry]).map_err(|_| ForkError::NumberRange)?;
         self.append(&entries);
-        self.hard_state = forked.boot.hard_state;
+        self.hard_state = forked.boot.0.hard_state;
         Ok(())
     }
 
@@ -495,7 +495,7 @@ impl MemoryLog {
         let log = self.evicted.marks().chain(log);
 
         let mut boot = Boot::from_log(boot_id, seed, hard_state, configuration, snapshot, log);
-        self.evicted.complete(&mut boot);
+        self.evicted.complete(&mut boot.0);
         boot
     }
 

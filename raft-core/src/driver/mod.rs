@@ -3,7 +3,8 @@
 //! | Type | Responsibility |
 //! |---|---|
 //! | [`Journal`] | Storage in files or a database: encodes writes, recovers after a crash, builds the boot state, and tracks snapshot files. |
-//! | [`MemoryLog`] | The log in memory only, for drivers that persist to a database. |
+//! | [`Scan`] | Recovers a journal from a store of your own, which only maps names to bytes. |
+//! | [`MemoryLog`] | The log in memory only, for tests and for drivers with a log format of their own. |
 //! | [`Callers`] | Matches request results to the callers that wait for them. |
 //! | [`Transfers`] | Sends and receives snapshots. |
 //! | [`Tape`] | Collects the inputs and outputs of a node, for example for a recording. |
@@ -13,7 +14,7 @@
 //!
 //! # Example
 //!
-//! This is a complete driver for a single-node group. Its disk is a vector; a real driver differs
+//! This is a driver for a single-node group. Its disk is a vector; a real driver differs
 //! mainly in `save`.
 //!
 //! ```
@@ -61,7 +62,17 @@
 //!                     }
 //!                     node.step(now, Input::Applied(apply.last()))?;
 //!                 }
-//!                 _ => {} // messages and snapshots
+//!                 Output::Halted(reason) => return Err(reason.into()),
+//!                 // `callers` has handled these.
+//!                 Output::Admitted { .. } | Output::Outcome { .. } | Output::OperationEnded { .. }
+//!                 | Output::ReadReady { .. } | Output::ReadFailed { .. } => {}
+//!                 // Notifications need no action.
+//!                 Output::RoleChanged { .. } | Output::ConfigChanged(_)
+//!                 | Output::LifecycleChanged { .. } | Output::Note(_) => {}
+//!                 Output::Send(_) | Output::TakeSnapshot { .. } | Output::SendSnapshot(_)
+//!                 | Output::InstallSnapshot(_) | Output::DiscardSnapshot(_) => {
+//!                     unreachable!("this group has one node and a short log")
+//!                 }
 //!             }
 //!         }
 //!         let reports = save(&mut disk, &mut journal)?;
@@ -78,8 +89,8 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! For a driver with messages, snapshots and real files that you can copy, see `cargo run -p
-//! raft-core --example three_nodes_on_disk`.
+//! For a driver with messages, snapshots and real files that you can copy, see
+//! `raft-core/tokio-driver`.
 //!
 //! # Durability
 //!
@@ -107,7 +118,7 @@ pub use crate::snapshot::stored::{NoSnapshotFile, SnapshotFile, StoredSnapshot};
 pub use backup::NoBackup;
 pub use callers::{AnyTicket, Callers, End, TurnedAway};
 pub use error::{DriverError, JournalError};
-pub use journal::{Batch, Changes, Journal};
+pub use journal::{Batch, Changes, Journal, Scan, Segment, SegmentRead};
 pub use log::MemoryLog;
 pub use node_state::{NodeState, PeerState};
 pub use tape::{LogChange, Step, Tape};

@@ -38,32 +38,15 @@ pub(super) struct Recovered {
     pub(super) torn_bytes: u64,
 }
 
-/// Recovers the state from the complete contents of a journal.
-pub(super) fn replay(file: &[u8]) -> Result<Recovered, JournalError> {
-    let mut replay = Replay::start(file)?;
-
-    while replay.offset < file.len() {
-        let at = replay.offset as u64;
-        match JournalRecord::read(file, replay.offset) {
-            Ok((JournalRecord::Head(head), end)) => replay.on_head(*head, end)?,
-            Ok((JournalRecord::Write(write), end)) => replay.on_write(*write, end)?,
-            Err(FrameReadError::Broken { end }) if replay.is_torn_tail(end) => break,
-            Err(FrameReadError::Broken { .. }) => return Err(JournalError::Damaged { at }),
-            Err(FrameReadError::Unknown(why)) => return Err(JournalError::Unreadable { at, why }),
-        }
-    }
-
-    replay.finish()
-}
-
 /// A recovery in progress.
-struct Replay<'a> {
-    /// All segments, concatenated.
-    file: &'a [u8],
+#[derive(Debug)]
+pub(super) struct Replay {
     /// The offset of the record being read.
     offset: usize,
     /// The offset up to which all records have been applied.
     applied_offset: usize,
+    /// The number of bytes after `applied_offset` in the last file read.
+    torn_bytes: u64,
     segment: Segment,
     /// The records read so far of a write that spans several, merged.
     partial_write: Option<JournalWrite>,
@@ -72,6 +55,7 @@ struct Replay<'a> {
 }
 
 /// The segment being read. A single-file journal has one segment.
+#[derive(Debug)]
 struct Segment {
     head: JournalHead,
     /// The offset of `head`.
@@ -94,21 +78,10 @@ impl Segment {
     }
 }
 
-impl<'a> Replay<'a> {
-    /// Reads the header of the first segment.
-    fn start(file: &'a [u8]) -> Result<Self, JournalError> {
-        if file.is_empty() {
-            return Err(JournalError::Empty);
-        }
-
-        let (record, end) = JournalRecord::read(file, 0).map_err(|error| match error {
-            FrameReadError::Broken { .. } => JournalError::Damaged { at: 0 },
-            FrameReadError::Unknown(why) => JournalError::Unreadable { at: 0, why },
-        })?;
-        let JournalRecord::Head(head) = record else {
-            return Err(JournalError::OutOfOrder { at: 0 });
-        };
-
+impl Replay {
+    /// Reads `file`, which is a single-file journal, or one or more segments concatenated.
+    pub(super) fn start(file: &[u8]) -> Result<Self, JournalError> {
+        let (head, end) = read_head(file)?;
         let log = MemoryLog::with_base(
             head.hard_state.clone(),
             head.configuration.clone(),
@@ -116,23 +89,79 @@ impl<'a> Replay<'a> {
             head.base,
         );
         let snapshots = Snapshots::new(head.snapshots.clone());
-        let segment = Segment { head: *head, start: 0, writes: 0, previous_writes: None };
+        let segment = Segment { head, start: 0, writes: 0, previous_writes: None };
         let offset = end.next_multiple_of(ALIGNMENT);
-        Ok(Self {
-            file,
+        let replay = Self {
             offset,
             applied_offset: offset,
+            torn_bytes: 0,
             segment,
             partial_write: None,
             log,
             snapshots,
-        })
+        };
+        replay.read_records(file)
+    }
+
+    /// Reads the next segment, and evicts the entries of the earlier ones.
+    pub(super) fn continue_with(mut self, file: &[u8]) -> Result<Self, JournalError> {
+        // A segment is started only when the previous one is durable.
+        if self.torn_bytes > 0 {
+            return Err(JournalError::Damaged { at: self.applied_offset as u64 });
+        }
+
+        let (head, end) = read_head(file)?;
+        self.offset = 0;
+        self.on_head(head, end)?;
+        self.log.evict(self.segment.head.base, 0);
+        self.read_records(file)
+    }
+
+    /// Reads the records from the current offset to the end of `file`, or to a torn write.
+    fn read_records(mut self, file: &[u8]) -> Result<Self, JournalError> {
+        while self.offset < file.len() {
+            let at = self.offset as u64;
+            match JournalRecord::read(file, self.offset) {
+                Ok((JournalRecord::Head(head), end)) => self.on_head(*head, end)?,
+                Ok((JournalRecord::Write(write), end)) => self.on_write(*write, end)?,
+                Err(FrameReadError::Broken { end }) if self.is_torn_tail(file, end) => break,
+                Err(FrameReadError::Broken { .. }) => return Err(JournalError::Damaged { at }),
+                Err(FrameReadError::Unknown(why)) => {
+                    return Err(JournalError::Unreadable { at, why });
+                }
+            }
+        }
+
+        if !self.segment.has_initial_writes() {
+            return Err(JournalError::Damaged { at: file.len() as u64 });
+        }
+        self.torn_bytes = file.len().saturating_sub(self.applied_offset) as u64;
+        Ok(self)
+    }
+
+    /// Returns the header of the last segment read.
+    pub(super) const fn head(&self) -> &JournalHead {
+        &self.segment.head
+    }
+
+    /// Returns the offset of [`Replay::head`] in the last file read.
+    pub(super) const fn head_offset(&self) -> u64 {
+        self.segment.start as u64
+    }
+
+    /// Returns the number of write records in the segment before the last one, or 0 if unknown.
+    pub(super) fn previous_writes(&self) -> u64 {
+        self.segment.previous_writes.unwrap_or(0)
+    }
+
+    pub(super) const fn log(&self) -> &MemoryLog {
+        &self.log
     }
 
     /// Starts the next segment, whose header ends at `end`. The current segment must be complete.
     fn on_head(&mut self, head: JournalHead, end: usize) -> Result<(), JournalError> {
         let at = self.offset as u64;
-        if head.file != self.segment.next_file() || head.boot != self.segment.head.boot {
+        if head.file != self.segment.next_file() || head.boot < self.segment.head.boot {
             return Err(JournalError::OutOfOrder { at });
         }
         if !self.segment.has_initial_writes() || self.partial_write.is_some() {
@@ -181,11 +210,11 @@ impl<'a> Replay<'a> {
 
     /// Returns whether the invalid record at the current offset is a torn write rather than
     /// corruption. `end` is the record's end, if its length is readable.
-    fn is_torn_tail(&self, end: Option<usize>) -> bool {
+    fn is_torn_tail(&self, file: &[u8], end: Option<usize>) -> bool {
         let segment = &self.segment;
         // A file's initial records were synced before it was renamed into place, so only later
         // ones can be torn.
-        if !segment.has_initial_writes() || JournalRecord::is_head(self.file, self.offset) {
+        if !segment.has_initial_writes() || JournalRecord::is_head(file, self.offset) {
             return false;
         }
 
@@ -193,24 +222,20 @@ impl<'a> Replay<'a> {
         let next_head = RecordId { file: segment.next_file(), number: HEAD_NUMBER };
 
         // Each segment is a file of its own, so sectors are counted from its start.
-        let bytes = self.file.get(segment.start..).unwrap_or_default();
+        let bytes = file.get(segment.start..).unwrap_or_default();
         let relative = |offset: usize| offset.saturating_sub(segment.start);
         is_torn(bytes, relative(self.offset), end.map(relative), record)
-            && !is_proven_durable(self.file, self.offset, next_head)
+            && !is_proven_durable(file, self.offset, next_head)
     }
 
     /// Checks that nothing is missing, and returns the recovered state.
-    fn finish(self) -> Result<Recovered, JournalError> {
-        let Self { file, applied_offset, segment, log, mut snapshots, .. } = self;
-        if !segment.has_initial_writes() {
-            return Err(JournalError::Damaged { at: file.len() as u64 });
-        }
+    pub(super) fn finish(self) -> Result<Recovered, JournalError> {
+        let Self { torn_bytes, segment, log, mut snapshots, .. } = self;
         log.check().map_err(|why| JournalError::Contradiction { at: 0, why })?;
 
         let covered = log.snapshot().map(SnapshotMeta::index).unwrap_or_default();
         snapshots.finish_recovery(covered, log.first().prev());
 
-        let torn_bytes = file.len().saturating_sub(applied_offset) as u64;
         Ok(Recovered {
             file: segment.head.file,
             boot: segment.head.boot,
@@ -218,6 +243,20 @@ impl<'a> Replay<'a> {
             snapshots,
             torn_bytes,
         })
+    }
+}
+
+/// Returns the header at the start of `file`, and its end offset.
+fn read_head(file: &[u8]) -> Result<(JournalHead, usize), JournalError> {
+    if file.is_empty() {
+        return Err(JournalError::Empty);
+    }
+
+    match JournalRecord::read(file, 0) {
+        Ok((JournalRecord::Head(head), end)) => Ok((*head, end)),
+        Ok((JournalRecord::Write(_), _)) => Err(JournalError::OutOfOrder { at: 0 }),
+        Err(FrameReadError::Broken { .. }) => Err(JournalError::Damaged { at: 0 }),
+        Err(FrameReadError::Unknown(why)) => Err(JournalError::Unreadable { at: 0, why }),
     }
 }
 

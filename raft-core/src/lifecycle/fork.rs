@@ -98,9 +98,6 @@ impl core::error::Error for ForkError {}
 /// Computes the changes that turn a copy of a member's disk into the disk of a new single-voter
 /// group. This function writes nothing; the caller persists the returned [`Forked`].
 ///
-/// If you use labels, set [`Boot::last_label`]. This function cannot read the log, so labels
-/// otherwise restart at 0.
-///
 /// # Errors
 /// Returns a [`ForkError`] if the copy is invalid, blank or from a witness, if the new identity is
 /// not acceptable, or if the copy has reached a limit on terms, indexes or recoveries.
@@ -153,10 +150,10 @@ pub fn fork(options: &Options, mut boot: Boot, to: Fork) -> Result<Forked, ForkE
     hard.term = term;
     hard.vote = Some(to.node);
 
-    boot.hard_state = hard;
-    boot.terms.push(TermRun { first: at.index, term });
-    boot.marks.push((at, entry.clone()));
-    boot.last = at.index;
+    boot.0.hard_state = hard;
+    boot.0.terms.push(TermRun { first: at.index, term });
+    boot.0.marks.push((at, entry.clone()));
+    boot.0.last = at.index;
     Ok(Forked { boot, entry: (at, entry) })
 }
 

@@ -5,6 +5,7 @@
 //! quorums.
 
 use alloc::vec::Vec;
+use core::fmt;
 
 use bytes::Bytes;
 
@@ -32,6 +33,22 @@ pub enum DecodeConfigurationError {
     /// The decoded member lists do not form a valid configuration.
     Parts(ConfigurationError),
 }
+
+impl fmt::Display for DecodeConfigurationError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Format(found) => write!(
+                f,
+                "the configuration has the unsupported format {found}; run the release that wrote it"
+            ),
+            Self::Bytes(error) => write!(f, "the configuration is corrupt: {error}"),
+            Self::Trailing => f.write_str("the configuration is followed by unexpected bytes"),
+            Self::Parts(error) => write!(f, "the configuration is invalid: {error}"),
+        }
+    }
+}
+
+impl core::error::Error for DecodeConfigurationError {}
 
 impl From<CursorError> for DecodeConfigurationError {
     fn from(error: CursorError) -> Self {

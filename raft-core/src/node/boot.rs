@@ -17,7 +17,7 @@ use crate::{
     },
     snapshot::state::Snapshots,
     storage::{
-        Boot,
+        Boot, BootState,
         recover::{BootError, check_boot, committed, forget_old_terms, has_lost_entries},
         write_queue::{TrackedHardState, WriteQueue},
     },
@@ -46,10 +46,10 @@ impl Node {
         forget_old_terms(&options, &mut boot);
         // A unique incarnation identifies its disk already.
         if !options.unique_incarnations {
-            boot.hard_state.name_disk(boot.new_disk);
+            boot.0.hard_state.name_disk(boot.0.new_disk);
         }
 
-        let Boot {
+        let BootState {
             boot_id,
             seed,
             hard_state: hard,
@@ -65,7 +65,7 @@ impl Node {
             last_label,
             skipped,
             new_disk: _,
-        } = boot;
+        } = boot.0;
 
         let settings = snapshot.as_ref().map_or_else(|| options.settings(), |meta| meta.settings);
         let (base, base_index) = match &snapshot {

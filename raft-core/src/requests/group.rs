@@ -128,6 +128,8 @@ impl fmt::Display for Unfit {
     }
 }
 
+impl core::error::Error for Unfit {}
+
 /// State found on a disk that must be empty in order to bootstrap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]

@@ -81,3 +81,5 @@ impl fmt::Display for DeferredRefusal {
         }
     }
 }
+
+impl core::error::Error for DeferredRefusal {}

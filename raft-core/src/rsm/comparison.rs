@@ -5,6 +5,7 @@
 //! expect, so replaying a log with many old comparisons costs nothing.
 
 use alloc::{boxed::Box, collections::VecDeque, string::ToString};
+use core::fmt;
 
 use bytes::Bytes;
 
@@ -48,6 +49,18 @@ pub enum DigestFailure {
     Stopped,
     Failed(HostFailure),
 }
+
+impl fmt::Display for DigestFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Missed => f.write_str("the state at the compared entry is no longer available"),
+            Self::Stopped => f.write_str("the state machine has stopped"),
+            Self::Failed(failure) => write!(f, "{failure}"),
+        }
+    }
+}
+
+impl core::error::Error for DigestFailure {}
 
 impl From<FormatError> for DigestFailure {
     fn from(error: FormatError) -> Self {

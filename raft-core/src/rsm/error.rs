@@ -201,7 +201,7 @@ pub enum StartError {
     NoSnapshot,
     /// The snapshot data is invalid, or does not belong to the newest snapshot.
     Image(ImageError),
-    /// [`Boot::applied`](crate::Boot::applied) is beyond the snapshot. A replica's state machine
+    /// [`Boot::applied`](crate::BootState::applied) is beyond the snapshot. A replica's state machine
     /// starts from the snapshot or its database's checkpoint, so do not set that field.
     Applied {
         /// The value of `Boot::applied`.

@@ -582,7 +582,20 @@ impl<M: Format, C: Clone> Server<M, C> {
             Output::SendSnapshot(send) => self.start_transfer(now, *send),
             Output::DiscardSnapshot(stage) => self.journal.discard(stage),
             Output::Halted(reason) => return Err(Halted::Node(reason)),
-            output => {
+            // The server has no duty for these, and passes them on to its driver.
+            Output::Send(_)
+            | Output::Apply(_)
+            | Output::TakeSnapshot { .. }
+            | Output::InstallSnapshot(_)
+            | Output::Admitted { .. }
+            | Output::Outcome { .. }
+            | Output::OperationEnded { .. }
+            | Output::ReadReady { .. }
+            | Output::ReadFailed { .. }
+            | Output::RoleChanged { .. }
+            | Output::ConfigChanged(_)
+            | Output::LifecycleChanged { .. }
+            | Output::Note(_) => {
                 self.on_status_change(&output);
                 self.todo.push_back(Todo::Tell(Event::Output(output)));
             }

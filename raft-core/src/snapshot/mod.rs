@@ -107,6 +107,17 @@ pub enum SendFailure {
     Failed,
 }
 
+impl fmt::Display for SendFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Overloaded => "the receiver is too busy to accept the snapshot",
+            Self::Failed => "the snapshot transfer failed",
+        })
+    }
+}
+
+impl core::error::Error for SendFailure {}
+
 /// The driver's report that it has received a snapshot completely, verified its digest, and stored
 /// it durably as a stage.
 ///

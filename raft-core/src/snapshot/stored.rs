@@ -90,6 +90,14 @@ impl StoredSnapshot {
         self.stage.map(SnapshotFile)
     }
 
+    /// Returns whether `data` is this snapshot's data. See [`SnapshotMeta::is_whole`].
+    #[must_use]
+    pub fn is_whole(&self, data: &[u8]) -> bool {
+        self.meta.is_whole(data)
+    }
+}
+
+impl SnapshotMeta {
     /// Returns whether `data` has the size and digest recorded in the metadata. For data too large
     /// for memory, compare [`SnapshotDigest::finish`] with the metadata instead.
     #[must_use]
@@ -97,11 +105,11 @@ impl StoredSnapshot {
         let digest_matches = if data.is_empty() {
             // Do not compare digests of empty data, which may be either 0 or the `SnapshotDigest`
             // of no bytes.
-            !self.meta.lacks_data()
+            !self.lacks_data()
         } else {
-            self.meta.digest == SnapshotDigest::of(data)
+            self.digest == SnapshotDigest::of(data)
         };
-        digest_matches && self.meta.size_bytes == data.len() as u64
+        digest_matches && self.size_bytes == data.len() as u64
     }
 }
 

@@ -8,6 +8,8 @@
 //! interval grows, and starts higher after a slow read, because each retry adds load to the same
 //! disk.
 
+use core::fmt;
+
 use crate::{
     base::lazy::Empty,
     types::{Instant, LogIndex, NodeId},
@@ -57,6 +59,18 @@ pub enum FetchFailure {
     /// The storage has lost or corrupted entries that it had acknowledged. The node halts.
     Broken,
 }
+
+impl fmt::Display for FetchFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Busy => "the log is temporarily unavailable; retry later",
+            Self::Compacted => "the entries have been compacted",
+            Self::Broken => "the entries are missing or corrupt",
+        })
+    }
+}
+
+impl core::error::Error for FetchFailure {}
 
 /// The read request state for one peer or for the state machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -11,7 +11,7 @@ pub(crate) mod recover;
 pub(crate) mod write_queue;
 
 use alloc::{boxed::Box, vec::Vec};
-use core::{borrow::Borrow, fmt};
+use core::{borrow::Borrow, fmt, ops::Deref};
 
 use crate::{
     base::lazy::Lazy,
@@ -228,8 +228,9 @@ impl HardState {
 /// The durable state from which `Node::boot` starts a node.
 ///
 /// It contains a summary of the log instead of the entries, which the node reads later as needed.
-/// Prefer `driver::Journal::boot`, `driver::MemoryLog::boot` or [`Boot::from_log`], which compute
-/// that summary, over filling in the fields by hand.
+/// `driver::Journal::boot`, `driver::MemoryLog::boot` and [`Boot::from_log`] compute that summary.
+/// Its [fields](BootState) can be read but not assigned, because a node cannot detect every wrong
+/// value.
 ///
 /// # Examples
 ///
@@ -246,8 +247,29 @@ impl HardState {
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(transparent))]
+pub struct Boot(pub(crate) BootState);
+
+impl Deref for Boot {
+    type Target = BootState;
+
+    fn deref(&self) -> &BootState {
+        &self.0
+    }
+}
+
+#[cfg(test)]
+impl core::ops::DerefMut for Boot {
+    fn deref_mut(&mut self) -> &mut BootState {
+        &mut self.0
+    }
+}
+
+/// The contents of a [`Boot`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
-pub struct Boot {
+pub struct BootState {
     /// An id that has never been used for this disk, such as a durable counter or 64 random bits.
     /// The node cannot detect reuse, and could then accept reports meant for an earlier boot.
     pub boot_id: BootId,
@@ -261,12 +283,10 @@ pub struct Boot {
     pub configuration: Configuration,
     /// The metadata of the newest intact snapshot, if there is one.
     pub snapshot: Option<Box<SnapshotMeta>>,
-    /// Every entry after the snapshot for which [`EntryKind::is_mark`] is true, in log order. If
-    /// one is omitted, boot fails or the node halts later.
+    /// Every entry after the snapshot for which [`EntryKind::is_mark`] is true, in log order.
     ///
-    /// Also include the [`EntryKind::SKIP`] entries that the snapshot covers but the log still
-    /// holds. The node cannot detect that one is omitted, and could then send the skipped command
-    /// to a lagging peer.
+    /// The [`EntryKind::SKIP`] entries that the snapshot covers but the log still holds are included
+    /// too, because the node could otherwise send a skipped command to a lagging peer.
     pub marks: Vec<(LogPosition, Entry)>,
     /// The first index of the log on disk. It must be 1, or at most one above the snapshot's index.
     pub first: LogIndex,
@@ -311,7 +331,7 @@ impl Boot {
         hard_state: HardState,
         configuration: Configuration,
     ) -> Self {
-        Self {
+        Self(BootState {
             boot_id,
             seed,
             hard_state,
@@ -327,7 +347,7 @@ impl Boot {
             last_label: Some(0),
             skipped: Vec::new(),
             new_disk: DiskId::NONE,
-        }
+        })
     }
 
     /// Supplies the random number from which a new disk derives its [`DiskId`], so that its peers
@@ -338,11 +358,15 @@ impl Boot {
     /// ids of all disks.
     #[must_use]
     pub fn with_secret(mut self, secret: u64) -> Self {
-        self.new_disk = DiskId::from_secret(secret);
+        self.0.new_disk = DiskId::from_secret(secret);
         self
     }
 
     /// Creates the boot state by scanning `log`, which must yield all entries on disk in order.
+    /// Only the payloads of configuration, settings and skip entries are kept.
+    ///
+    /// This is for a store with a log format of its own. The arguments are described at the fields
+    /// of [`BootState`], and [`choose_snapshot`](crate::choose_snapshot) selects the `snapshot`.
     ///
     /// The result is complete for an in-memory state machine that was loaded from `snapshot`. For a
     /// persistent state machine, add [`Boot::with_applied`] and [`Boot::with_skipped`].
@@ -365,51 +389,21 @@ impl Boot {
             let LogPosition { term, index } = position;
             let entry = entry.borrow();
             if boot.terms.last().is_none_or(|run| run.term != term) {
-                boot.terms.push(TermRun { first: index, term });
+                boot.0.terms.push(TermRun { first: index, term });
             }
             if (index > covered && entry.kind.is_mark()) || entry.kind == EntryKind::SKIP {
-                boot.marks.push((position, entry.clone()));
+                boot.0.marks.push((position, entry.clone()));
             }
             if entry.kind.is_stub() {
-                boot.stubs = index;
+                boot.0.stubs = index;
             }
-            boot.last = index;
-            boot.last_stamp = entry.stamp;
-            boot.last_label = Some(entry.label);
+            boot.0.last = index;
+            boot.0.last_stamp = entry.stamp;
+            boot.0.last_label = Some(entry.label);
         }
 
-        boot.first = boot.terms.first().map_or(boot.first, |run| run.first);
+        boot.0.first = boot.terms.first().map_or(boot.first, |run| run.first);
         boot
-    }
-
-    /// Sets the summary of the log on disk: the first index of each term, the last index, and the
-    /// timestamp of the last entry. Call this after [`Boot::with_snapshot`].
-    #[must_use]
-    pub fn with_log(mut self, terms: Vec<TermRun>, last: LogIndex, last_stamp: u64) -> Self {
-        if !terms.is_empty() {
-            self.last_label = None;
-        }
-        // The log may start below the snapshot.
-        self.first = terms.first().map_or(self.first, |run| run.first);
-        self.terms = terms;
-        self.last = last;
-        self.last_stamp = last_stamp;
-        self
-    }
-
-    /// Sets the application-defined number (label) of the last log entry, so that the node need not
-    /// read it from disk. Call this after [`Boot::with_log`].
-    #[must_use]
-    pub const fn with_label(mut self, label: u64) -> Self {
-        self.last_label = Some(label);
-        self
-    }
-
-    /// Sets the indexes that a persistent state machine was told to skip.
-    #[must_use]
-    pub fn with_skipped(mut self, skipped: Vec<LogIndex>) -> Self {
-        self.skipped = skipped;
-        self
     }
 
     /// Creates the boot state for an empty disk that belongs to no group. The node stays passive
@@ -419,23 +413,69 @@ impl Boot {
         Self::new(boot_id, seed, hard_state, Configuration::default())
     }
 
+    /// Sets the index up to which a persistent state machine has durably applied the log.
+    #[must_use]
+    pub const fn with_applied(mut self, applied: LogIndex) -> Self {
+        self.0.applied = applied;
+        self
+    }
+
+    /// Sets the indexes that a persistent state machine was told to skip.
+    #[must_use]
+    pub fn with_skipped(mut self, skipped: Vec<LogIndex>) -> Self {
+        self.0.skipped = skipped;
+        self
+    }
+}
+
+/// For simulators and tests, which describe disks that have no entries or are deliberately wrong.
+#[doc(hidden)]
+impl Boot {
+    /// Returns the fields for assignment.
+    pub const fn tamper(&mut self) -> &mut BootState {
+        &mut self.0
+    }
+
+    /// Sets the summary of the log on disk: the first index of each term, the last index, and the
+    /// timestamp of the last entry. Call this after [`Boot::with_snapshot`].
+    #[must_use]
+    pub fn with_log(mut self, terms: Vec<TermRun>, last: LogIndex, last_stamp: u64) -> Self {
+        if !terms.is_empty() {
+            self.0.last_label = None;
+        }
+        // The log may start below the snapshot.
+        self.0.first = terms.first().map_or(self.first, |run| run.first);
+        self.0.terms = terms;
+        self.0.last = last;
+        self.0.last_stamp = last_stamp;
+        self
+    }
+
+    /// Sets the application-defined number (label) of the last log entry, so that the node need not
+    /// read it from disk. Call this after [`Boot::with_log`].
+    #[must_use]
+    pub const fn with_label(mut self, label: u64) -> Self {
+        self.0.last_label = Some(label);
+        self
+    }
+
     /// Sets the snapshot to start from, with an empty log and the state machine at the snapshot's
     /// index. Call this before [`Boot::with_log`] and [`Boot::with_applied`].
     #[must_use]
     pub fn with_snapshot(mut self, meta: SnapshotMeta) -> Self {
-        self.first = meta.index().next();
-        self.last = meta.index();
-        self.last_stamp = meta.stamp;
-        self.last_label = Some(meta.label);
-        self.applied = meta.index();
-        self.snapshot = Some(Box::new(meta));
+        self.0.first = meta.index().next();
+        self.0.last = meta.index();
+        self.0.last_stamp = meta.stamp;
+        self.0.last_label = Some(meta.label);
+        self.0.applied = meta.index();
+        self.0.snapshot = Some(Box::new(meta));
         self
     }
 
-    /// Sets the configuration, settings and skip entries that [`Boot::marks`] describes.
+    /// Sets the configuration, settings and skip entries that [`BootState::marks`] describes.
     #[must_use]
     pub fn with_marks(mut self, marks: Vec<(LogPosition, Entry)>) -> Self {
-        self.marks = marks;
+        self.0.marks = marks;
         self
     }
 
@@ -443,14 +483,7 @@ impl Boot {
     /// that has been a witness (a voter that stores no commands).
     #[must_use]
     pub const fn with_stubs(mut self, stubs: LogIndex) -> Self {
-        self.stubs = stubs;
-        self
-    }
-
-    /// Sets the index up to which a persistent state machine has durably applied the log.
-    #[must_use]
-    pub const fn with_applied(mut self, applied: LogIndex) -> Self {
-        self.applied = applied;
+        self.0.stubs = stubs;
         self
     }
 }

@@ -58,8 +58,7 @@ pub enum BootError {
         index: LogIndex,
     },
     /// `Boot::marks` omits an entry that the hard state lists, so the node could use an outdated
-    /// configuration. Pass every entry after the snapshot for which [`EntryKind::is_mark`] is true
-    /// to [`Boot::with_marks`].
+    /// configuration. Pass every entry of the log to [`Boot::from_log`].
     MarkLeftOut {
         /// The index of the omitted entry.
         index: LogIndex,
@@ -142,8 +141,8 @@ impl fmt::Display for BootError {
             ),
             Self::MarkLeftOut { index } => write!(
                 f,
-                "the log marker at index {index} is missing; pass all markers to \
-                 `Boot::with_marks`"
+                "the log marker at index {index} is missing; pass the whole log to \
+                 `Boot::from_log`"
             ),
             Self::AppliedBelowSnapshot { applied } => write!(
                 f,
@@ -233,10 +232,11 @@ pub(crate) fn forget_old_terms(options: &Options, boot: &mut Boot) {
 
     let below = runs_below_snapshot(boot);
     let Some(meta) = &boot.snapshot else { return };
-    boot.first = meta.index().next();
-    boot.terms.drain(..below);
-    if let Some(run) = boot.terms.first_mut() {
-        run.first = boot.first;
+    let first = meta.index().next();
+    boot.0.first = first;
+    boot.0.terms.drain(..below);
+    if let Some(run) = boot.0.terms.first_mut() {
+        run.first = first;
     }
 }
 

@@ -160,3 +160,19 @@ impl Refusal {
         Self::Field,
     ];
 }
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Frame => "the frame is malformed, incomplete or too long",
+            Self::Checksum => "the frame's checksum does not match",
+            Self::Version => "the frame has an unsupported version",
+            Self::Flags => "the frame has unsupported flags",
+            Self::UnknownMessage => "the frame contains an unknown kind of message",
+            Self::NotInVersion => "the frame contains something that its version does not allow",
+            Self::Field => "the frame contains a malformed field",
+        })
+    }
+}
+
+impl core::error::Error for Refusal {}

@@ -21,7 +21,7 @@ use crate::{
     log::Entries,
     membership::configuration::Configuration,
     output::Persist,
-    snapshot::{meta::SnapshotMeta, stored::StoredSnapshot},
+    snapshot::stored::StoredSnapshot,
     storage::HardState,
     types::{BootId, LogIndex},
 };
@@ -114,13 +114,11 @@ impl Part for HardState {
 impl Part for StoredSnapshot {
     fn put(&self, out: &mut Vec<u8>) {
         self.stage.put(out);
-        put_bytes(out, &self.meta.encode());
+        Part::put(&self.meta, out);
     }
 
     fn get(cursor: &mut Cursor) -> Result<Self, CursorError> {
-        let stage = Part::get(cursor)?;
-        let meta = SnapshotMeta::decode(cursor.bytes(RECORD_BYTES_MAX)?);
-        Ok(Self { stage, meta: meta.map_err(|_| CursorError::Value)? })
+        Ok(Self { stage: Part::get(cursor)?, meta: Part::get(cursor)? })
     }
 }
 

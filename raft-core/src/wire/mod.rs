@@ -46,6 +46,7 @@ pub(crate) mod message;
 pub(crate) mod part;
 mod peers;
 mod record;
+mod values;
 mod version;
 
 pub use crate::base::cursor::CursorError;

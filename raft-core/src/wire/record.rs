@@ -470,13 +470,23 @@ pub fn decode_entry(log: &mut Bytes) -> Result<(LogPosition, Entry), RecordError
 
 /// Embeds the metadata as a nested record, so that its format is versioned independently of the
 /// wire format.
-impl Part for Box<SnapshotMeta> {
+impl Part for SnapshotMeta {
     fn put(&self, out: &mut Vec<u8>) {
         put_bytes(out, &self.encode());
     }
 
     fn get(cursor: &mut Cursor) -> Result<Self, CursorError> {
         let bytes = cursor.bytes(RECORD_BYTES_MAX)?;
-        SnapshotMeta::decode(bytes).map(Self::new).map_err(|_| CursorError::Value)
+        Self::decode(bytes).map_err(|_| CursorError::Value)
+    }
+}
+
+impl Part for Box<SnapshotMeta> {
+    fn put(&self, out: &mut Vec<u8>) {
+        Part::put(&**self, out);
+    }
+
+    fn get(cursor: &mut Cursor) -> Result<Self, CursorError> {
+        Part::get(cursor).map(Self::new)
     }
 }

@@ -5,6 +5,7 @@ mod rig;
 
 mod driver;
 mod election;
+mod errors;
 mod membership;
 mod reads;
 mod recovery;

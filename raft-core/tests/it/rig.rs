@@ -10,7 +10,7 @@ use bytes::Bytes;
 use raft_cluster::{Checks, Cluster};
 pub(crate) use raft_cluster::{Disk, Image, Machine, Server, hard_state};
 use raft_core::{
-    Accepted, Boot, BootError, Change, ChangeError, ConfigAction, ConfigChange, ConfigLevel,
+    Accepted, BootError, BootState, Change, ChangeError, ConfigAction, ConfigChange, ConfigLevel,
     Configuration, Entries, Envelope, FetchFailure, Incarnation, Input, LogIndex, Message, Node,
     NodeId, OperationFailure, OperationTicket, Options, Origin, PersistAck, ReadEntries,
     ReadTicket, Rejected, Role, Term, Ticket,
@@ -331,7 +331,7 @@ impl Rig {
     pub(crate) fn restart_with(
         &mut self,
         id: u64,
-        change: impl FnOnce(&mut Boot),
+        change: impl FnOnce(&mut BootState),
     ) -> Result<(), BootError> {
         let options = self.options.clone();
         let voters = self.voters.clone();

@@ -45,7 +45,7 @@ impl Cluster {
             self.safety.filter(verdict)?;
         }
         if self.records_history {
-            server.history.record(&output)?;
+            server.history.record(&output);
         }
 
         let mut reports = Vec::new();
@@ -87,7 +87,16 @@ impl Cluster {
                 }
             }
             Output::Halted(reason) => server.halted = Some(reason),
-            _ => {}
+            // The history has recorded these.
+            Output::Admitted { .. }
+            | Output::Outcome { .. }
+            | Output::OperationEnded { .. }
+            | Output::ReadReady { .. }
+            | Output::ReadFailed { .. }
+            | Output::RoleChanged { .. }
+            | Output::ConfigChanged(_)
+            | Output::LifecycleChanged { .. }
+            | Output::Note(_) => {}
         }
 
         Ok(reports)

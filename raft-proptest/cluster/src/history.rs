@@ -51,7 +51,7 @@ pub struct History {
 }
 
 impl History {
-    pub(crate) fn record(&mut self, output: &Output) -> Result<(), String> {
+    pub(crate) fn record(&mut self, output: &Output) {
         match output {
             Output::Persist(write) => self.writes.push(write.clone()),
             Output::Apply(apply) => self.applies.push(apply.clone()),
@@ -78,12 +78,6 @@ impl History {
             Output::Note(note) => self.notes.push(**note),
             // These are visible in the network and in the server's own fields.
             Output::Send(_) | Output::ReadEntries(_) | Output::Halted(_) => {}
-            other => {
-                return Err(format!(
-                    "the test cluster does not handle {other:?}; add it to History"
-                ));
-            }
         }
-        Ok(())
     }
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use raft_core::{
-    Apply, Boot, BootError, Configuration, HaltReason, Input, Instant, Node, Options, Output,
+    Apply, BootError, BootState, Configuration, HaltReason, Input, Instant, Node, Options, Output,
     ReadEntries, SnapshotId, SnapshotMeta, SnapshotTaken,
 };
 
@@ -180,7 +180,11 @@ impl Server {
     ///
     /// # Errors
     /// Returns the node's error if it rejects the summary or the options.
-    pub fn boot(&mut self, now: Instant, change: impl FnOnce(&mut Boot)) -> Result<(), BootError> {
+    pub fn boot(
+        &mut self,
+        now: Instant,
+        change: impl FnOnce(&mut BootState),
+    ) -> Result<(), BootError> {
         self.lane.clear();
         self.takes.clear();
         self.disk.pending.clear();
@@ -189,7 +193,7 @@ impl Server {
         let initial = if self.blank { Configuration::default() } else { self.initial.clone() };
         let mut boot = self.disk.boot(self.next_boot, &initial);
         self.next_boot = self.next_boot.saturating_add(1);
-        change(&mut boot);
+        change(boot.tamper());
 
         self.node = Node::boot(self.options.clone(), boot, self.clock.read(now))?;
         self.machine =

@@ -67,11 +67,11 @@ fn arbitrary_boot(source: &mut Source<'_>) -> Boot {
     let stamp = source.number();
     let last = if terms.is_empty() { boot.last } else { at.index };
     boot = boot.with_log(terms, LogIndex(source.near(last.0)), stamp);
-    boot.first = LogIndex(source.near(boot.first.0));
-    boot.applied = LogIndex(source.near(boot.applied.0));
+    boot.tamper().first = LogIndex(source.near(boot.first.0));
+    boot.tamper().applied = LogIndex(source.near(boot.applied.0));
     if !source.rarely(3) {
-        boot.hard_state.term = boot.hard_state.term.max(at.term);
-        boot.hard_state.incarnation = boot.hard_state.incarnation.max(Incarnation(1));
+        boot.tamper().hard_state.term = boot.hard_state.term.max(at.term);
+        boot.tamper().hard_state.incarnation = boot.hard_state.incarnation.max(Incarnation(1));
     }
 
     let mut marks = Vec::new();

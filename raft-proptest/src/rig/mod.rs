@@ -416,7 +416,7 @@ impl Rig {
         if self.boots.is_multiple_of(4) && !self.disk.log.is_empty() {
             // A driver need not supply the last entry's application-defined label, so some boots
             // leave it out.
-            boot.last_label = None;
+            boot.tamper().last_label = None;
         }
         self.node = Node::boot(self.options.clone(), boot.clone(), self.now).map_err(|error| {
             format!("the node cannot boot from its disk after a crash: {error}")

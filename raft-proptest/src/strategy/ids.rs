@@ -85,6 +85,6 @@ fn boot_data(count: u64, log: &TermRuns, terms_ahead: u64, seed: u64, vote: u64)
 
     // Most drivers supply the last entry's application-defined label. Without it, the node reads
     // that entry from its store before it campaigns.
-    boot.last_label = (!seed.is_multiple_of(4)).then_some(0);
+    boot.tamper().last_label = (!seed.is_multiple_of(4)).then_some(0);
     boot
 }

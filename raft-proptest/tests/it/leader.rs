@@ -78,7 +78,7 @@ fn boot(count: u64, log: &[u64]) -> Node {
         runs.last().index,
         0,
     );
-    boot.last_label = Some(0);
+    boot.tamper().last_label = Some(0);
     Node::boot(options, boot, Instant(0)).expect("a legal disk boots")
 }
 

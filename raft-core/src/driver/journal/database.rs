@@ -220,10 +220,13 @@ impl Journal {
         Some(changes)
     }
 
-    /// Evicts entries that exceed the cache. No batch may be in flight.
+    /// Evicts the entries that exceed the cache or lie in an earlier segment. No batch may be in
+    /// flight.
     pub(super) fn evict(&mut self) {
         if let Some(database) = self.database {
             self.log.evict(self.written, database.cache_bytes);
+        } else if self.segments.is_some() {
+            self.log.evict(self.written.min(self.file_base), 0);
         }
     }
 }

@@ -272,6 +272,8 @@ impl fmt::Display for KvRefusal {
     }
 }
 
+impl core::error::Error for KvRefusal {}
+
 /// The size limits of the key-value store. They are replicated because they affect the results of
 /// commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

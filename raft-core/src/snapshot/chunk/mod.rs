@@ -113,6 +113,20 @@ pub enum ChunkRefusal {
     Unknown,
 }
 
+impl fmt::Display for ChunkRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Overloaded => "the receiver is busy; retry later",
+            Self::StaleTerm => "the receiver knows a newer term than the sender",
+            Self::TooLarge => "the snapshot exceeds the receiver's size_bytes_max",
+            Self::Broken => "the snapshot was corrupt or could not be stored",
+            Self::Unknown => "the receiver has no such transfer; offer the snapshot again",
+        })
+    }
+}
+
+impl core::error::Error for ChunkRefusal {}
+
 impl ChunkMessage {
     /// Returns the transfer that this message belongs to.
     #[must_use]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use raft_core::{
-    ChooseError, ClusterId, Configuration, Fork, ForkError, GroupId, HaltReason, HardState,
+    BootId, ChooseError, ClusterId, Configuration, Fork, ForkError, GroupId, HaltReason, HardState,
     Incarnation, Input, Instant, Node, NodeId, Options, Output, Role, SnapshotMeta, SnapshotTaken,
     StageId,
     chunk::SnapshotDigest,
@@ -14,7 +14,7 @@ use raft_core::{
 use crate::{
     driver::{
         host::{Host, save},
-        world::{World, tear},
+        world::{Files, World, tear},
     },
     rig::with,
     wire::format::checksum,
@@ -44,55 +44,53 @@ fn log_of(file: &[u8]) -> MemoryLog {
 fn a_journal_in_segments_loses_nothing_and_stays_small() {
     let mut most_segments = 0;
     let mut detected = 0;
-    for seed in 0..12 {
-        let mut world = World::in_segments(seed, 300 + 100 * (seed % 5));
+    let mut segment_reads = 0;
+    for seed in 0..25 {
+        let mut world = World::in_segments(seed, Some(150 * (seed % 5)));
         for _ in 0..3_000 {
             world.one_event();
         }
         world.settle();
         world.write_all();
+        segment_reads += world.segment_reads;
 
         for host in &world.hosts {
-            // The files may still contain entries that have been compacted in memory.
-            let upto = host.journal.log().first().prev();
-            // Entries that a snapshot covers are optional, so they are excluded from the
-            // comparison.
-            let covered = host.journal.log().snapshot().map_or(upto, |meta| meta.index().max(upto));
-            let above = |log: &MemoryLog| {
+            let log = host.journal.log();
+            // The entries that a snapshot covers are optional.
+            let covered = log.snapshot().map(SnapshotMeta::index).unwrap_or_default();
+            let needed = |log: &MemoryLog| {
                 let mut log = log.clone();
-                log.compact_to(covered).is_ok().then_some(log)
+                log.compact_to(covered).unwrap();
+                log.boot(BootId(1), 1)
             };
+            let open = |files: &Files| files.open(host.journal.clone());
+            assert_eq!(needed(open(&host.files).unwrap().log()), needed(log), "seed {seed}");
 
-            let mut found = log_of(&host.files.whole());
-            found.compact_to(upto).unwrap();
-            assert_eq!(found, *host.journal.log(), "seed {seed}");
-
-            let live: usize = host.journal.log().runs().map(|run| 100 * run.len() as usize).sum();
-            let size = host.files.whole().len();
-            assert!(size < 4_000 + 10 * live, "seed {seed}: {size} bytes for {live}");
+            let live = log.last().index.0 + 1 - log.first().0;
+            let size = host.files.whole().len() as u64;
+            assert!(size < 4_000 + 1_000 * live, "seed {seed}: {size} bytes for {live} entries");
             most_segments = most_segments.max(host.files.older.len());
 
             // A missing or truncated segment must be detected if its contents are needed.
-            for (at, segment) in host.files.older.iter().enumerate() {
-                let len = segment.bytes.len();
-                for kept in [0, len / 16 * 8, len - 8] {
-                    let mut truncated = host.files.clone();
-                    truncated.older[at].bytes.truncate(kept);
-                    match Journal::open(&truncated.whole()) {
-                        Ok(journal) if journal.log().first() > covered.next() => detected += 1,
-                        Ok(journal) => {
-                            let found = above(journal.log());
-                            assert_eq!(found, above(host.journal.log()), "seed {seed}");
-                        }
-                        Err(_) => detected += 1,
-                    }
+            for (segment, bytes) in &host.files.older {
+                let mut files = host.files.clone();
+                for kept in [bytes.len() - 8, bytes.len() / 16 * 8, 0] {
+                    files.older.insert(*segment, bytes[..kept].to_vec());
+                    assert!(open(&files).is_err(), "seed {seed}: {kept} bytes of {segment}");
+                }
+
+                files.older.remove(segment);
+                match open(&files) {
+                    Ok(journal) => assert_eq!(needed(journal.log()), needed(log), "seed {seed}"),
+                    Err(_) => detected += 1,
                 }
             }
         }
     }
 
     assert!(most_segments > 1, "no journal had more than {most_segments} older segments");
-    assert!(detected > 20, "only {detected} truncated segments were detected");
+    assert!(detected > 20, "only {detected} missing segments were detected");
+    assert!(segment_reads > 20, "only {segment_reads} segments were read");
 }
 
 /// Truncates the file at every byte of a batch. Recovery must return everything that was durable

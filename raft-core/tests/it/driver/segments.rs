@@ -1,19 +1,29 @@
-//! A journal in segments reports a torn write as a torn write, and corruption as corruption.
+//! A scan keeps little in memory, and tells a torn write from corruption.
 
 use raft_core::{
     ClusterId, Configuration, GroupId, HardState, Incarnation, Input, Instant, Node, NodeId,
-    Options, Output,
-    driver::{Journal, JournalError},
+    Options, Output, Run,
+    driver::{Journal, JournalError, Scan},
 };
 
+use crate::driver::host::Host;
+
 const SECTOR: usize = 512;
+const SEGMENT_BYTES: u64 = 2_000;
+
+fn new_journal() -> Journal {
+    let hard = HardState::new(ClusterId(1), GroupId(1), NodeId(1), Incarnation(1));
+    Journal::new(hard, Configuration::new([NodeId(1)]).unwrap(), 7)
+}
+
+fn payload_bytes_in_memory(journal: &Journal) -> u64 {
+    journal.log().runs().map(Run::len_bytes).sum()
+}
 
 /// Runs a cluster of one, and calls `check` after each batch with the journal's files and the
 /// offset of that batch in the last file. Returns the files.
 fn write_segments(mut check: impl FnMut(&[Vec<u8>], usize)) -> Vec<Vec<u8>> {
-    let hard = HardState::new(ClusterId(1), GroupId(1), NodeId(1), Incarnation(1));
-    let voters = Configuration::new([NodeId(1)]).unwrap();
-    let mut journal = Journal::new(hard, voters, 7).in_segments(2_000);
+    let mut journal = open(&[]).unwrap();
 
     let mut files: Vec<Vec<u8>> = Vec::new();
     let mut sync = |journal: &mut Journal| {
@@ -44,11 +54,73 @@ fn write_segments(mut check: impl FnMut(&[Vec<u8>], usize)) -> Vec<Vec<u8>> {
     }
 
     assert!(files.len() > 3);
+    assert!(payload_bytes_in_memory(&journal) <= 2 * SEGMENT_BYTES);
     files
 }
 
 fn open(files: &[Vec<u8>]) -> Result<Journal, JournalError> {
-    Journal::open(&files.concat())
+    let name = |at| if at == 0 { "journal".to_owned() } else { format!("journal-{at}") };
+    let scan = Scan::new((0..files.len()).rev().map(name), SEGMENT_BYTES);
+    files.iter().try_fold(scan, |scan, file| scan.push(file))?.finish(new_journal())
+}
+
+#[test]
+fn a_scan_keeps_only_the_payloads_of_the_last_segment() {
+    let files = write_segments(|_, _| {});
+    let whole = Journal::open(&files.concat()).unwrap();
+    let scanned = open(&files).unwrap();
+
+    assert!(payload_bytes_in_memory(&whole) > 5 * SEGMENT_BYTES);
+    assert!(payload_bytes_in_memory(&scanned) <= 2 * SEGMENT_BYTES);
+    assert_eq!(scanned.log().inspect(), whole.log().inspect());
+}
+
+/// A write that a scan reads may exist only in the page cache.
+#[test]
+fn the_first_batch_of_a_boot_rewrites_the_last_segment() {
+    let mut files = write_segments(|_, _| {});
+    let mut journal = open(&files).unwrap();
+    let batch = journal.next_batch().unwrap();
+    assert!(batch.is_new_file());
+    assert_eq!(batch.segment().to_string(), format!("journal-{}", files.len() - 1));
+
+    *files.last_mut().unwrap() = batch.pieces().flatten().collect();
+    journal.synced(batch).unwrap();
+    let mut again = open(&files).unwrap();
+    assert_eq!(again.log().inspect(), journal.log().inspect());
+
+    let batch = again.next_batch().unwrap();
+    again.synced(batch).unwrap();
+    assert!(again.new_stage().unwrap() > journal.new_stage().unwrap());
+    assert_ne!(again.boot().unwrap().boot_id, journal.boot().unwrap().boot_id);
+}
+
+#[test]
+fn a_scan_continues_a_journal_in_a_single_file() {
+    let mut host = Host::start(new_journal(), Options::default(), Instant(0));
+    host.node.step(host.now, Input::Tick).unwrap();
+    host.settle();
+    host.propose(b"kept".to_vec());
+    host.settle();
+
+    assert_eq!(open(&[host.file]).unwrap().log(), host.journal.log());
+}
+
+#[test]
+fn several_segments_under_one_name_are_rejected() {
+    let files = write_segments(|_, _| {});
+    assert!(matches!(open(&[files.concat()]), Err(JournalError::OutOfOrder { .. })));
+}
+
+#[test]
+fn a_store_with_data_never_gets_a_new_journal() {
+    let finish = |name| Scan::new([name], 0).finish(new_journal()).err();
+
+    assert_eq!(finish("journal-3"), Some(JournalError::Unread));
+    assert_eq!(finish("snapshot-68719476736"), Some(JournalError::Empty));
+    for foreign in ["journal.new", "journal-0", "journal-03", "journal-+3", "journal-1-1"] {
+        assert_eq!(finish(foreign), None, "{foreign}");
+    }
 }
 
 #[test]
@@ -74,11 +146,13 @@ fn a_truncated_segment_is_corruption() {
         for len in (8..files[segment].len()).step_by(8) {
             let mut truncated = files.clone();
             truncated[segment].truncate(len);
-            let result = open(&truncated).map(drop);
-            assert!(
-                matches!(result, Err(JournalError::Damaged { .. })),
-                "{segment}, {len}: {result:?}"
-            );
+            for result in [open(&truncated), Journal::open(&truncated.concat())] {
+                let result = result.map(drop);
+                assert!(
+                    matches!(result, Err(JournalError::Damaged { .. })),
+                    "{segment}, {len}: {result:?}"
+                );
+            }
         }
     }
 

@@ -8,9 +8,11 @@ use std::collections::BTreeMap;
 
 use raft_cluster::{Disk, Image, Machine, Random};
 use raft_core::{
-    Configuration, Envelope, Incarnation, Input, Instant, LogIndex, Node, NodeId, Options, Output,
-    Role, SendSnapshot, SnapshotTaken,
-    driver::{Batch, Callers, End, Journal, SnapshotFile, StoredSnapshot},
+    Configuration, Envelope, Incarnation, Input, Instant, Node, NodeId, Options, Output, Role,
+    SendSnapshot, SnapshotTaken,
+    driver::{
+        Batch, Callers, End, Journal, JournalError, Scan, Segment, SnapshotFile, StoredSnapshot,
+    },
 };
 
 use crate::rig::{MS, hard_state, with};
@@ -23,50 +25,56 @@ pub(crate) struct Files {
     /// The newest segment of the journal.
     pub(crate) journal: Vec<u8>,
     pub(crate) snapshots: BTreeMap<SnapshotFile, Vec<u8>>,
-    /// The size in bytes at which a new segment is started, or 0 if the journal is a single file.
-    pub(crate) segment_bytes: u64,
-    /// The older segments that are still needed, oldest first.
-    pub(crate) older: Vec<Segment>,
-    /// The log index after which the newest segment starts.
-    above: LogIndex,
-}
-
-/// A journal file that is no longer appended to.
-#[derive(Clone)]
-pub(crate) struct Segment {
-    pub(crate) bytes: Vec<u8>,
-    /// The log index after which the segment starts.
-    above: LogIndex,
+    /// The size in bytes at which a new segment is started, or `None` for a single file.
+    segment_bytes: Option<u64>,
+    /// The older segments that are still needed.
+    pub(crate) older: BTreeMap<Segment, Vec<u8>>,
+    newest: Segment,
+    /// The obsolete segments. A power failure may undo the deletion of any of them.
+    deleted: BTreeMap<Segment, Vec<u8>>,
 }
 
 impl Files {
     /// Returns the concatenation of all journal segments, oldest first.
     pub(crate) fn whole(&self) -> Vec<u8> {
-        let older = self.older.iter().flat_map(|segment| &segment.bytes);
-        older.chain(&self.journal).copied().collect()
+        self.older.values().flatten().chain(&self.journal).copied().collect()
     }
 
-    /// Writes `batch` to the current segment or to a new one, and deletes obsolete segments.
+    /// Recovers the journal, or returns `new` if there is none.
+    pub(crate) fn open(&self, new: Journal) -> Result<Journal, JournalError> {
+        let snapshots = self.snapshots.keys().map(ToString::to_string);
+        let Some(segment_bytes) = self.segment_bytes else {
+            let mut journal =
+                if self.journal.is_empty() { new } else { Journal::open(&self.journal)? };
+            snapshots.for_each(|name| journal.found(&name));
+            return Ok(journal);
+        };
+
+        let newest = (!self.journal.is_empty()).then_some(&self.newest);
+        let segments = self.older.keys().chain(newest).map(ToString::to_string);
+        let mut scan = Scan::new(snapshots.chain(segments), segment_bytes);
+        while let Some(segment) = scan.wanted() {
+            scan = scan.push(self.older.get(&segment).unwrap_or(&self.journal))?;
+        }
+        scan.finish(new)
+    }
+
+    /// Writes `batch` to the newest segment or to a new one, and deletes obsolete segments.
     fn write(&mut self, batch: &Batch) {
         if batch.is_new_file() {
-            let before = Segment { bytes: std::mem::take(&mut self.journal), above: self.above };
-            match batch.goes_on_above() {
-                Some(above) => {
-                    self.older.push(before);
-                    self.above = above;
-                }
-                None => {
-                    self.older.clear();
-                    self.above = LogIndex::ZERO;
-                }
+            let previous = std::mem::take(&mut self.journal);
+            if batch.segment() != self.newest {
+                self.older.insert(self.newest, previous);
+                self.newest = batch.segment();
             }
+        } else {
+            assert_ne!(self.segment_bytes, Some(0), "a database was asked to append");
+            assert_eq!(batch.segment(), self.newest);
         }
         self.journal.extend(bytes_of(batch));
 
-        // The oldest segment is obsolete once the log starts in a later one.
-        let second_start = |older: &[Segment]| older.get(1).map_or(self.above, |next| next.above);
-        while !self.older.is_empty() && second_start(&self.older) <= batch.log_begins_above() {
-            self.older.remove(0);
+        for segment in batch.obsolete() {
+            self.deleted.insert(*segment, self.older.remove(segment).unwrap());
         }
     }
 }
@@ -117,6 +125,8 @@ pub(crate) struct World {
     pub(crate) crashes: u32,
     pub(crate) torn: u32,
     pub(crate) installed: u32,
+    /// The number of requests for entries that were answered from an older segment.
+    pub(crate) segment_reads: u32,
     /// Each batch that was started, except the first of a boot, with the journal file before it.
     pub(crate) batches: Vec<(Vec<u8>, Batch)>,
 }
@@ -143,13 +153,7 @@ impl Host {
         options: &Options,
         now: Instant,
     ) -> Self {
-        let journal = if files.journal.is_empty() {
-            Journal::new(hard_state(id), voters.clone(), id)
-        } else {
-            Journal::open(&files.whole()).unwrap()
-        };
-        let mut journal = journal.in_segments(files.segment_bytes);
-        files.snapshots.keys().for_each(|file| journal.found(&file.to_string()));
+        let mut journal = files.open(Journal::new(hard_state(id), voters.clone(), id)).unwrap();
         let machine = journal.snapshot().map(|snapshot| load(&files, snapshot));
 
         let first = journal.next_batch().unwrap();
@@ -161,7 +165,10 @@ impl Host {
         }
         let node = Node::boot(options.clone(), journal.boot().unwrap(), now).unwrap();
 
-        let log = journal.log();
+        // A journal in a single piece keeps all its entries in memory.
+        let whole = Journal::open(&files.whole()).unwrap();
+        let mut log = whole.log().clone();
+        log.compact_to(journal.log().first().prev()).unwrap();
         let mut reference = Disk::empty(log.hard_state().clone());
         reference.log =
             log.runs().flat_map(|run| run.iter()).map(|e| (e.position, e.entry.clone())).collect();
@@ -198,10 +205,10 @@ fn load(files: &Files, snapshot: &StoredSnapshot) -> Vec<u64> {
 
 impl World {
     pub(crate) fn new(seed: u64) -> Self {
-        Self::in_segments(seed, 0)
+        Self::in_segments(seed, None)
     }
 
-    pub(crate) fn in_segments(seed: u64, segment_bytes: u64) -> Self {
+    pub(crate) fn in_segments(seed: u64, segment_bytes: Option<u64>) -> Self {
         let options = with(|o| {
             o.snapshot_entries = 3 + seed % 9;
             o.snapshot_keep_entries = seed % 4;
@@ -231,6 +238,7 @@ impl World {
             crashes: 0,
             torn: 0,
             installed: 0,
+            segment_reads: 0,
             batches: Vec::new(),
         }
     }
@@ -279,7 +287,19 @@ impl World {
                 self.net.push(Packet::Message(*envelope));
                 None
             }
-            Output::ReadEntries(request) => Some(host.journal.answer(&request)),
+            Output::ReadEntries(request) => {
+                let Some(read) = host.journal.segment_for(&request) else {
+                    return Some(host.journal.answer(&request));
+                };
+                self.segment_reads += 1;
+                let answer = read.answer(&host.files.older[&read.segment()]);
+                let Input::EntriesRead { entries, .. } = &answer else { panic!("{answer:?}") };
+                assert_eq!(entries.first(), Some(request.first));
+                for item in entries.iter() {
+                    assert!(host.reference.log.contains(&(item.position, item.entry.clone())));
+                }
+                Some(answer)
+            }
             Output::Apply(apply) => {
                 for (command, caller) in host.callers.applied(&apply) {
                     let number = decode(&command.entry.payload)[0];
@@ -395,6 +415,11 @@ impl World {
 
         let host = &mut self.hosts[at];
         host.up = false;
+        for (segment, bytes) in std::mem::take(&mut host.files.deleted) {
+            if self.random.flip() {
+                host.files.older.insert(segment, bytes);
+            }
+        }
         let Some(batch) = host.batch.take().filter(|batch| !batch.is_new_file()) else { return };
         host.files.journal = tear(&mut self.random, &host.files.journal, &bytes_of(&batch));
         self.torn += 1;

@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use raft_core::{
-    AppendEntries, Boot, BootError, ConfigAction, Configuration, DisableReason, Entries, Entry,
-    EntryKind, HaltReason, LogIndex, LogPosition, Message, NodeId, Role,
+    AppendEntries, BootError, BootState, ConfigAction, Configuration, DisableReason, Entries,
+    Entry, EntryKind, HaltReason, LogIndex, LogPosition, Message, NodeId, Role,
 };
 
 use crate::{
@@ -131,7 +131,7 @@ fn a_node_halts_when_it_reads_a_configuration_that_its_driver_omitted() {
 
         // Simulate a hard state from an earlier release, which does not record the position of
         // control entries.
-        let earlier = |boot: &mut Boot| {
+        let earlier = |boot: &mut BootState| {
             boot.hard_state.marker = LogPosition::ZERO;
             boot.marks.retain(|_| is_supplied);
         };
@@ -190,7 +190,9 @@ fn a_boot_fails_if_any_control_entry_is_omitted() {
 
     rig.crash(2, 0);
     let start = |rig: &mut Rig, keep: &dyn Fn(LogPosition, &Entry) -> bool| {
-        rig.restart_with(2, |boot: &mut Boot| boot.marks.retain(|(at, entry)| keep(*at, entry)))
+        rig.restart_with(2, |boot: &mut BootState| {
+            boot.marks.retain(|(at, entry)| keep(*at, entry))
+        })
     };
     for (index, _) in &marks {
         let index = LogIndex(*index);
@@ -247,7 +249,7 @@ fn a_node_halts_when_it_reads_any_control_entry_that_its_driver_omitted() {
 
     for (index, kind) in &marks[..marks.len() - 1] {
         rig.at(2).disk = disk.clone();
-        let earlier = |boot: &mut Boot| {
+        let earlier = |boot: &mut BootState| {
             boot.hard_state.set_markers(Vec::new());
             boot.marks.retain(|(at, _)| at.index.0 != *index);
         };

@@ -3,3 +3,4 @@
 pub(crate) mod format;
 pub(crate) mod golden;
 pub(crate) mod retention;
+pub(crate) mod values;

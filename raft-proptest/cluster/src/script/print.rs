@@ -95,7 +95,6 @@ pub(super) fn output(output: &Output) -> Result<Option<(&'static str, String)>, 
         }
         Output::Halted(reason) => ("halted", format!("halted: {reason}")),
         Output::Note(reason) => ("note", note(reason)?),
-        other => return Err(unknown(other)),
     }))
 }
 

@@ -2,7 +2,6 @@
 //! reported as the expected violation.
 
 mod driver;
-mod example;
 mod journal;
 mod kv;
 mod machine;

@@ -37,12 +37,7 @@ fn format_1() -> Contents {
 /// that a crash can leave.
 fn segments() -> Contents {
     let mut files = sample("file");
-    let mut journal = Journal::open(&files["journal-1-1"]).unwrap().in_segments(1);
-    for number in 1..=3 {
-        let batch = journal.next_batch().unwrap();
-        files.insert(format!("journal-2-{number}"), batch.pieces().flatten().collect());
-        journal.synced(batch).unwrap();
-    }
+    files.extend(sample("segments"));
     files.extend(["journal-1-1", "journal-2-4.new"].map(|name| (name.into(), "outdated".into())));
     files
 }

@@ -1,7 +1,7 @@
 //! Creates the cluster, stops and starts servers, and edits the contents of their disks.
 
 use raft_core::{
-    Boot, Configuration, HardState, Incarnation, Input, LogPosition, Output, SnapshotMeta,
+    BootState, Configuration, HardState, Incarnation, Input, LogPosition, Output, SnapshotMeta,
 };
 
 use super::world::{Line, World, fresh_disk};
@@ -108,7 +108,7 @@ impl World {
         self.start(id, |_| ())
     }
 
-    fn start(&mut self, id: u64, change: impl FnOnce(&mut Boot)) -> Result<(), String> {
+    fn start(&mut self, id: u64, change: impl FnOnce(&mut BootState)) -> Result<(), String> {
         if self.boot(id, change)? {
             let disk = &self.cluster.server(id)?.disk;
             let text =

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{
-    Boot, ClusterId, Configuration, Entry, LogIndex, LogPosition, Node, Options, PersistAck,
+    BootState, ClusterId, Configuration, Entry, LogIndex, LogPosition, Node, Options, PersistAck,
     ReadEntries, Role, SnapshotId,
 };
 
@@ -123,7 +123,11 @@ impl World {
 
     /// Boots node `id` from its disk and returns whether the boot succeeded. `change` can modify or
     /// corrupt the boot data first. A boot error is printed as output and does not fail the script.
-    pub(super) fn boot(&mut self, id: u64, change: impl FnOnce(&mut Boot)) -> Result<bool, String> {
+    pub(super) fn boot(
+        &mut self,
+        id: u64,
+        change: impl FnOnce(&mut BootState),
+    ) -> Result<bool, String> {
         let now = self.cluster.now;
         self.cluster.parcels.retain(|parcel| parcel.from != id);
         let server = self.cluster.server_mut(id)?;

@@ -38,7 +38,7 @@ pub(super) fn boot_of(start: &Start<'_>) -> Result<Boot, BootRefused> {
         };
         boot = boot.with_snapshot(meta);
     }
-    boot.first = image.first();
+    boot.tamper().first = image.first();
 
     let mut marks = marks_of(image);
     if is_encoded {
@@ -57,7 +57,7 @@ pub(super) fn boot_of(start: &Start<'_>) -> Result<Boot, BootRefused> {
 
     // If the log is empty, keep the snapshot's value for the last label (the number that a proposer
     // attaches to an entry).
-    boot.last_label = last_entry.map(|entry| entry.label).or(boot.last_label);
+    boot.tamper().last_label = last_entry.map(|entry| entry.label).or(boot.last_label);
     Ok(boot)
 }
 

@@ -175,7 +175,9 @@ impl Core {
             }
             Output::Halted(HaltReason::SkipDecided { .. }) => Effect::Rebuild,
             Output::Halted(reason) => Effect::Halted(reason.to_string()),
-            _ => return None,
+            Output::ConfigChanged(_) | Output::LifecycleChanged { .. } | Output::Note(_) => {
+                return None;
+            }
         })
     }
 

@@ -106,7 +106,7 @@ impl Core {
             && start.incarnation == Incarnation(1)
             && boot.snapshot.is_none()
         {
-            boot.configuration = members.clone();
+            boot.tamper().configuration = members.clone();
         }
         let boot = apply_overrides(boot, told)?;
 
@@ -244,24 +244,26 @@ impl Core {
 /// Applies what the driver passes, or withholds, in addition to the contents of the disk.
 fn apply_overrides(mut boot: Boot, overrides: &Told<'_>) -> Result<Boot, BootRefused> {
     if overrides.emptied {
-        boot.configuration = Configuration::default();
+        boot.tamper().configuration = Configuration::default();
     }
     if let Some((applied, skipped)) = overrides.machine {
         boot = boot.with_applied(applied).with_skipped(skipped.to_vec());
     }
     if overrides.no_label {
-        boot.last_label = None;
+        boot.tamper().last_label = None;
     }
     if overrides.no_marks {
         // A node can only detect the omission of entries after its snapshot.
         let covered = boot.snapshot.as_ref().map(|meta| meta.index());
-        boot.marks.retain(|(position, _)| covered.is_some_and(|last| position.index <= last));
+        boot.tamper()
+            .marks
+            .retain(|(position, _)| covered.is_some_and(|last| position.index <= last));
     }
 
     if let Some(encoded) = overrides.words {
         let stored = HardState::decode(encoded.clone())
             .map_err(|error| BootRefused(format!("hard state: {error}")))?;
-        let hard = &mut boot.hard_state;
+        let hard = &mut boot.tamper().hard_state;
         hard.newcomer = stored.newcomer;
         hard.committed = stored.committed;
         hard.marker = stored.marker;
