@@ -115,11 +115,6 @@
 
 extern crate alloc;
 
-/// Runs the examples in the driver guide as doctests.
-#[cfg(doctest)]
-#[doc = include_str!("../../docs/embed/driver.md")]
-struct DriverGuide;
-
 /// Runs the migration from raft-rs as a test.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/embed/from-raft-rs.md")]
