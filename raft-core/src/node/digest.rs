@@ -70,7 +70,8 @@ impl Node {
             watchdog,
             reported_disabled,
             role_since,
-            announced,
+            announced_role,
+            announced_term,
             halted,
             // These fields describe the latest step only, and the next step sets them again.
             unsettled: _,
@@ -97,7 +98,8 @@ impl Node {
             own_membership,
             capacity,
             reported_disabled,
-            announced,
+            announced_role,
+            announced_term,
         ));
         digest.whole(&(leader, verified, commit, last_stamp, last_label, boot_id));
         digest.list(outbox.iter(), Digest::whole);

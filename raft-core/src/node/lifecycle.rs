@@ -153,8 +153,8 @@ impl Node {
     /// Checks whether this node may process `envelope` in its current state.
     pub(crate) fn check_listening(&self, envelope: &Envelope) -> Result<(), Rejected> {
         self.check_in_service()?;
-        // An empty disk must be able to learn that it was wiped.
         if matches!(envelope.message, Message::Disks(_)) {
+            // An empty disk must be able to learn that it was wiped.
             return Ok(());
         }
         if self.configuration.is_blank() && !self.is_for_blank_node(envelope) {

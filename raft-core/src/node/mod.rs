@@ -170,6 +170,8 @@ pub struct Node {
     fetches: u64,
     changes: Lazy<Changes>,
     own_membership: OwnMembership,
+    /// The role when `RoleChanged` was last considered.
+    announced_role: Role,
     gaps: Lazy<DataGaps>,
     skips: Skips,
     /// Stall detection for the disk and the state machine.
@@ -178,8 +180,8 @@ pub struct Node {
     reported_disabled: Lazy<Option<DisableReason>>,
     role_since: Instant,
     diagnostics: Lazy<Diagnostics>,
-    /// The role and term when `RoleChanged` was last considered.
-    announced: (Role, Term),
+    /// The term when `RoleChanged` was last considered.
+    announced_term: Term,
     halted: Lazy<Option<HaltReason>>,
 }
 

@@ -132,17 +132,17 @@ impl Node {
     fn announce_role(&mut self) {
         let role = self.role();
         let term = self.hard.term;
-        if (role, term) == self.announced {
+        if (role, term) == (self.announced_role, self.announced_term) {
             return;
         }
 
         // Report a new term without a role change only for a leader, because it does not otherwise
         // affect the state machine.
-        let (announced_role, _) = self.announced;
-        if role != announced_role || role == Role::Leader {
+        if role != self.announced_role || role == Role::Leader {
             self.outbox.push_back(Output::RoleChanged { role, term });
         }
-        self.announced = (role, term);
+        self.announced_role = role;
+        self.announced_term = term;
     }
 
     /// Emits `Outcome` for the proposals that ended without being applied.

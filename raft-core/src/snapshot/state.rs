@@ -4,7 +4,11 @@
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 
 use crate::{
-    base::{cached::Cached, digest::digest_fields, lazy::Lazy},
+    base::{
+        cached::Cached,
+        digest::digest_fields,
+        lazy::{Empty, Lazy},
+    },
     error::Rejected,
     options::Options,
     snapshot::{
@@ -42,10 +46,7 @@ pub(crate) struct Snapshots {
     retry_at: Lazy<Option<Instant>>,
     /// The snapshot that the next write must publish.
     pending: Option<Box<PublishSnapshot>>,
-    /// The snapshots that pending writes publish, oldest first.
-    publishing: Lazy<VecDeque<Box<SnapshotMeta>>>,
-    /// The index of the snapshot whose install has been emitted but not acknowledged.
-    installing: Lazy<Option<LogIndex>>,
+    received: Lazy<Received>,
     /// Whether the install failed and must be emitted again.
     install_again: bool,
     /// Whether the snapshot being published carries this node's first configuration. Append replies
@@ -53,13 +54,27 @@ pub(crate) struct Snapshots {
     founding: bool,
     /// The cached limits below which no snapshot is due.
     not_due: Cached<SnapshotThreshold>,
-    /// The storage ids of unneeded snapshot data for which `DiscardSnapshot` has yet to be emitted.
-    unwanted: Lazy<Vec<StageId>>,
     /// Whether the peers that need a snapshot must be checked in the next pass. Set by a new round,
     /// and by any event other than steady-state replication.
     supply_due: bool,
     /// The number of other groups with which this node shares `retained_bytes_max`.
     other_groups: u32,
+}
+
+/// The received snapshots that the driver has yet to publish, install or discard.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Received {
+    /// The snapshots that pending writes publish, oldest first.
+    publishing: VecDeque<Box<SnapshotMeta>>,
+    /// The index of the snapshot whose install has been emitted but not acknowledged.
+    installing: Option<LogIndex>,
+    /// The storage ids of unneeded snapshot data for which `DiscardSnapshot` has yet to be emitted.
+    unwanted: Vec<StageId>,
+}
+
+impl Empty for Received {
+    const EMPTY: &'static Self =
+        &Self { publishing: VecDeque::new(), installing: None, unwanted: Vec::new() };
 }
 
 impl Snapshots {
@@ -82,12 +97,10 @@ impl Snapshots {
             wanted: false,
             retry_at: Lazy::default(),
             pending: None,
-            publishing: Lazy::default(),
-            installing: Lazy::default(),
+            received: Lazy::default(),
             install_again: false,
             founding: false,
             not_due: Cached::default(),
-            unwanted: Lazy::default(),
             other_groups: 0,
             supply_due: false,
         }
@@ -130,7 +143,7 @@ impl Snapshots {
     /// Returns the index of the newest snapshot that has been accepted but is not yet durable.
     pub(crate) fn incoming(&self) -> Option<LogIndex> {
         let pending = self.pending.as_ref().map(|publish| publish.meta.index());
-        pending.or_else(|| self.publishing.back().map(|meta| meta.index()))
+        pending.or_else(|| self.received.publishing.back().map(|meta| meta.index()))
     }
 
     /// Returns whether a snapshot waits for the write that publishes it.
@@ -154,21 +167,22 @@ impl Snapshots {
 
     /// Returns the number of snapshots that pending writes publish.
     pub(crate) fn publishing_count(&self) -> usize {
-        self.publishing.len()
+        self.received.publishing.len()
     }
 
     /// Returns the snapshot that the write being built must publish, if any, and records it as
     /// being published.
     pub(crate) fn begin_publishing(&mut self) -> Option<PublishSnapshot> {
         let publish = self.pending.take()?;
-        self.publishing.push_back(Box::new(publish.meta.clone()));
+        self.received.publishing.push_back(Box::new(publish.meta.clone()));
         Some(*publish)
     }
 
     /// Ends the publications up to index `durable`, and returns the newest of those snapshots.
     pub(crate) fn finish_publishing(&mut self, durable: LogIndex) -> Option<Box<SnapshotMeta>> {
         let mut newest = None;
-        while let Some(meta) = self.publishing.pop_front_if(|meta| meta.index() <= durable) {
+        while let Some(meta) = self.received.publishing.pop_front_if(|meta| meta.index() <= durable)
+        {
             newest = Some(meta);
             self.founding = false;
         }
@@ -185,40 +199,40 @@ impl Snapshots {
     /// waiting to be discarded.
     pub(crate) fn is_idle(&self) -> bool {
         self.pending.is_none()
-            && self.publishing.is_empty()
-            && self.installing.is_none()
-            && self.unwanted.is_empty()
+            && self.received.publishing.is_empty()
+            && self.received.installing.is_none()
+            && self.received.unwanted.is_empty()
             && !self.founding
     }
 
     /// Drops a pending install at or below `applied`, after a witness has advanced its applied
     /// index past it.
     pub(crate) fn install_overtaken(&mut self, applied: LogIndex) {
-        if self.installing.is_some_and(|at| at <= applied) {
-            self.installing.clear();
+        if self.received.installing.is_some_and(|at| at <= applied) {
+            self.received.installing = None;
         }
     }
 
     /// Returns the index of the snapshot being installed, or 0 if there is none.
     pub(crate) fn installing_index(&self) -> LogIndex {
-        self.installing.unwrap_or_default()
+        self.received.installing.unwrap_or_default()
     }
 
     /// Returns the index of the snapshot whose install has been emitted but not acknowledged.
     #[inline]
     pub(crate) fn installing(&self) -> Option<LogIndex> {
-        *self.installing
+        self.received.installing
     }
 
     /// Records that the install of the snapshot at `index` was emitted.
     pub(crate) fn begin_install(&mut self, index: LogIndex) {
-        self.installing.set(Some(index));
+        self.received.installing = Some(index);
     }
 
     /// Records that the driver has acknowledged the install.
     pub(crate) fn finish_install(&mut self) {
-        assert!(self.installing.is_some(), "only an emitted install is acknowledged");
-        self.installing.clear();
+        assert!(self.received.installing.is_some(), "only an emitted install is acknowledged");
+        self.received.installing = None;
     }
 
     /// Schedules the pending install to be emitted again.
@@ -231,17 +245,17 @@ impl Snapshots {
         if !core::mem::take(&mut self.install_again) {
             return None;
         }
-        self.newest().filter(|meta| Some(meta.index()) == *self.installing)
+        self.newest().filter(|meta| Some(meta.index()) == self.received.installing)
     }
 
     /// Schedules the stored data `stage` of an unneeded snapshot to be discarded.
     pub(crate) fn discard(&mut self, stage: StageId) {
-        self.unwanted.push(stage);
+        self.received.unwanted.push(stage);
     }
 
     /// Removes the storage ids of the unneeded snapshots, which the caller must discard.
     pub(crate) fn take_unwanted(&mut self) -> impl Iterator<Item = StageId> {
-        self.unwanted.allocated().into_iter().flat_map(|unwanted| unwanted.drain(..))
+        self.received.allocated().into_iter().flat_map(|received| received.unwanted.drain(..))
     }
 
     /// Makes the next pass check the peers that need a snapshot.
@@ -455,5 +469,5 @@ struct SnapshotThreshold {
 // `not_due` and `supply_due` are skipped, because they only avoid checks that would find nothing.
 digest_fields!(Snapshots {
     newest: whole, minted, handed_out: whole, sizes: whole, taking: whole, wanted, retry_at,
-    pending: whole, publishing: whole, installing, install_again, founding, unwanted: whole
+    pending: whole, received: whole, install_again, founding
 } skip { not_due, supply_due, other_groups });

@@ -95,7 +95,7 @@ impl Node {
             RoleState::PreCandidate { .. } | RoleState::Candidate(_) => false,
         };
 
-        is_steady && self.announced == (self.role(), self.hard.term)
+        is_steady && self.announced_role == self.role() && self.announced_term == self.hard.term
     }
 
     /// Returns whether the configuration is non-joint, committed and reported to the driver, no

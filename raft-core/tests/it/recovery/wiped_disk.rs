@@ -196,7 +196,13 @@ fn a_wiped_disk_that_bootstraps_again_is_refused() {
 
 #[test]
 fn a_member_that_was_away_learns_the_disks_with_its_snapshot() {
-    let mut rig = group_with(3, with(|options| options.snapshot_keep_entries = 0));
+    let mut rig = group_with(
+        3,
+        with(|options| {
+            options.snapshot_keep_entries = 0;
+            options.retained_entries_max = 1;
+        }),
+    );
     rig.crash(3, 0);
     let id = join(&mut rig, add_voter);
     rig.step(1, Input::TakeSnapshot).unwrap();
