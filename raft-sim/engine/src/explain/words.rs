@@ -373,6 +373,10 @@ fn describe_override(oddity: &Oddity) -> String {
         }
         Oddity::FailsInstalls => "each snapshot installation fails on the first attempt".to_owned(),
         Oddity::Tuned(_) => "it overrides some node options".to_owned(),
+        Oddity::KeepsIncarnation => {
+            "if it loses its disk, it restarts with an empty disk under its old incarnation"
+                .to_owned()
+        }
         Oddity::ComesUnannounced => {
             "if it loses its disk, it restarts with an empty disk before it is removed from the \
              cluster"

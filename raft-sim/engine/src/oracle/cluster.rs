@@ -90,6 +90,8 @@ pub(crate) struct NodeFaults {
     pub(crate) wiped: bool,
     /// The node runs on a new disk while its old incarnation is still a member.
     pub(crate) unannounced: bool,
+    /// That new disk claims the old incarnation, and cannot know that it is not the first.
+    pub(crate) disguised: bool,
     /// The node stays partitioned from the others after healing.
     pub(crate) excluded: bool,
     /// The node's disk or state machine stays faulty after healing.

@@ -112,6 +112,8 @@ impl Purpose {
     pub(crate) const THEME_PLAN: Self = Self(39);
     /// The episodes of a focused plan.
     pub(crate) const THEME_EPISODES: Self = Self(40);
+    /// The wipes of disks that keep their incarnation.
+    pub(crate) const WIPES: Self = Self(48);
 }
 
 /// A deterministic random generator for one seed and one [`Purpose`].

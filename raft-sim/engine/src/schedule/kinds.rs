@@ -99,6 +99,7 @@ impl Oddity {
         "comes-unannounced",
         "tuned",
         "fails-installs",
+        "keeps-incarnation",
     ];
 }
 

@@ -96,6 +96,9 @@ pub enum Oddity {
     Tuned(Tuning),
     /// The first attempt at each snapshot installation fails, and the driver reports the failure.
     FailsInstalls,
+    /// If the node loses a disk that all other nodes have bound, it restarts with an empty one under
+    /// its old incarnation. In a run with such a node, all disks have ids.
+    KeepsIncarnation,
 }
 
 /// Option overrides for one node. A value of 0 keeps the option as the plan sets it.

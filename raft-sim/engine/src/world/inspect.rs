@@ -110,6 +110,7 @@ impl Cluster for World<'_> {
                 barred: host.condition.barred,
                 wiped: host.condition.emptied,
                 unannounced: host.condition.unannounced,
+                disguised: host.is_disguised(),
                 excluded: host.excluded,
                 unrepaired: host.condition.unrepaired,
             },

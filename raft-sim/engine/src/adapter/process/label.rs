@@ -50,6 +50,8 @@ impl MessageKind {
     pub const CALL: Self = Self(16);
     /// Any message of a chunked snapshot transfer.
     pub const CHUNK: Self = Self(17);
+    /// The disks to which the sender has bound the incarnations of its peers.
+    pub const DISKS: Self = Self(18);
 
     /// Returns a human-readable name, or `other` for an unknown kind.
     #[must_use]
@@ -72,6 +74,7 @@ impl MessageKind {
             Self::TALK => "talk",
             Self::CALL => "call",
             Self::CHUNK => "chunk",
+            Self::DISKS => "disks",
             _ => "other",
         }
     }

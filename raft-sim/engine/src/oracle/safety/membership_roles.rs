@@ -186,7 +186,8 @@ impl MembershipRoles {
         let Some(commit) = self.0[n].commit_at_first_contact.filter(|commit| last < *commit) else {
             return Ok(());
         };
-        let initial = id.0 <= u64::from(cluster.schedule().plan.voters) && node.incarnation == 1;
+        let is_first_disk = node.incarnation == 1 + u64::from(node.faults.disguised);
+        let initial = id.0 <= u64::from(cluster.schedule().plan.voters) && is_first_disk;
         if initial || cluster.majority_lost() || node.view.voters.is_empty() || !cluster.can_vote(n)
         {
             return Ok(());

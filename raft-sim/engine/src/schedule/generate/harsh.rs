@@ -87,6 +87,7 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<Injection> {
         faults.extend(hangs(plan, &mut random));
         faults.extend(slow_disks(plan, &mut random));
         faults.extend(lost_disks(plan, &mut random));
+        faults.extend(wiped_disks(plan, &mut Stream::new(seed, Purpose::WIPES)));
         faults.extend(triggered_faults(plan, &mut Stream::new(seed, Purpose::MOMENTS)));
     }
 
@@ -298,6 +299,22 @@ fn lost_disks(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
         } else if !is_wipe && has_losses {
             faults.push(Injection::new(at, Fault::LoseDisk { node }));
         }
+    }
+    faults
+}
+
+/// In a tenth of the runs, gives the disks ids, and wipes disks that then keep their incarnation. The
+/// runtime cannot reuse an incarnation.
+fn wiped_disks(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
+    if plan.heal_quorum_only || plan.is_for_runtime() || !random.one_in(1, 10) {
+        return Vec::new();
+    }
+
+    let nodes = u64::from(plan.nodes());
+    let mut faults: Vec<_> =
+        (1..=nodes).map(|node| override_node(node, Oddity::KeepsIncarnation)).collect();
+    for at in infrequent_times(plan, random) {
+        faults.push(Injection::new(at, Fault::LoseDisk { node: random.between(1, nodes) }));
     }
     faults
 }

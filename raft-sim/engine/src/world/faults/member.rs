@@ -2,6 +2,8 @@
 
 use raft_core::LogIndex;
 
+use std::ops::Range;
+
 use crate::{
     schedule::strike::{Demand, Hanging},
     units::Ns,
@@ -16,6 +18,9 @@ const FOREVER: Ns = Ns::MAX;
 pub(crate) struct Condition {
     /// Whether the disk was wiped without a change of incarnation.
     pub(crate) emptied: bool,
+    /// The boots in which an empty disk has claimed the incarnation of the lost one. The oracles know
+    /// such a disk under the next incarnation.
+    pub(crate) disguised_boots: Vec<Range<u64>>,
     /// Whether a script has wiped the node's disk or shortened its log. Raft does not promise that such a
     /// node ever votes or catches up again.
     pub(crate) lost_log: bool,

@@ -87,7 +87,8 @@ impl World<'_> {
         let node = self.hosts[n].id;
 
         self.begin("deliver", n);
-        let label = flight.message.label();
+        let mut label = flight.message.label();
+        label.life += u64::from(self.hosts[source].is_disguised_in(flight.boot));
         if label.kind != MessageKind::CALL {
             self.old_messages.record(&flight);
         }

@@ -109,7 +109,7 @@ impl World<'_> {
         Start {
             node: host.id,
             voters: self.hosts.initial_voters(),
-            incarnation: Incarnation(host.incarnation),
+            incarnation: Incarnation(host.incarnation - u64::from(host.is_disguised())),
             boot: host.boot,
             seed: self.fates.boot_seed(host.id.0, host.boot),
             now: host.clock.local(self.watch.now),

@@ -182,6 +182,16 @@ impl Host {
         self.gone || self.condition.unannounced
     }
 
+    /// Returns whether the node claims the incarnation of its previous disk in `boot`.
+    pub(crate) fn is_disguised_in(&self, boot: u64) -> bool {
+        self.condition.disguised_boots.iter().any(|boots| boots.contains(&boot))
+    }
+
+    /// Returns whether the node's present disk claims the incarnation of the previous one.
+    pub(crate) fn is_disguised(&self) -> bool {
+        self.is_disguised_in(self.boot + 1)
+    }
+
     /// Returns whether the node is unable to vote or, if it is down, was unable to when it crashed.
     pub(crate) fn cannot_vote(&self) -> bool {
         self.process.as_ref().map_or(self.could_not_vote, |process| !process.can_vote())
@@ -299,6 +309,9 @@ impl Host {
         // The replacement repairs a node whose log a script has taken.
         if core::mem::take(&mut self.condition.lost_log) {
             self.condition.unrepaired = false;
+        }
+        if let Some(boots) = self.condition.disguised_boots.last_mut() {
+            boots.end = boots.end.min(self.boot + 1);
         }
         self.incarnation += 1;
         self.gone = !self.overrides.restarts_unannounced;

@@ -39,6 +39,8 @@ pub(crate) struct NodeOverrides {
     /// Whether the node restarts with a new disk after a disk loss, before the operator has removed
     /// its old incarnation.
     pub(crate) restarts_unannounced: bool,
+    /// Whether the node restarts under its old incarnation after a disk loss.
+    pub(crate) keeps_incarnation: bool,
     /// The node's own limits on the size of its log in bytes, if any.
     pub(crate) log_bytes: Option<LogBytes>,
 }
@@ -77,6 +79,7 @@ impl NodeOverrides {
                 Oddity::Tuned(tuning) => overrides.tuning = *tuning,
                 Oddity::FailsInstalls => overrides.fails_installs = true,
                 Oddity::ComesUnannounced => overrides.restarts_unannounced = true,
+                Oddity::KeepsIncarnation => overrides.keeps_incarnation = true,
             }
         }
         overrides
@@ -115,6 +118,7 @@ impl World<'_> {
         let host = &self.hosts[n];
         let overrides = &host.overrides;
         let machine = (host.machine.applied(), &host.skipped[..]);
+        let has_disk_ids = self.hosts.iter().any(|host| host.overrides.keeps_incarnation);
         let driver_state = Told {
             machine: overrides.durable_machine.then_some(machine),
             // An unsafe recovery needs the last entry's label (the number attached by its
@@ -123,6 +127,7 @@ impl World<'_> {
             no_marks: overrides.no_marks,
             words: host.disk.encoded_hard.as_ref(),
             emptied: host.condition.emptied,
+            secret: has_disk_ids.then_some(start.seed),
             log_bytes: overrides.log_bytes,
             tuning: overrides.tuning,
             group: overrides.plan.is_some().then_some(&self.schedule.plan),

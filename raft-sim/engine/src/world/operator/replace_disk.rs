@@ -7,7 +7,7 @@
 //! tolerates one dead voter. The oracles treat the old incarnation as a dead node and the new one
 //! as a different node.
 
-use raft_core::{Incarnation, LogIndex, Membership, NodeId, Term};
+use raft_core::{HardState, Incarnation, LogIndex, Membership, NodeId, Term};
 
 use crate::{
     oracle::{Fact, Observation, coverage::Point},
@@ -100,11 +100,33 @@ impl World<'_> {
         true
     }
 
+    /// Returns whether the group must survive an empty disk under the incarnation of node `n`. That
+    /// holds once every other node has durably bound the present disk, unless a downgrade hides the
+    /// ids, a recovery drops them, or the empty disk takes itself for a majority.
+    fn is_disk_bound(&self, n: usize) -> bool {
+        let (id, incarnation) = (self.hosts[n].id, Incarnation(self.hosts[n].incarnation));
+        let mut others = self.hosts.iter().filter(|other| other.id != id);
+        let is_known = others.all(|other| {
+            let hard = other.disk.encoded_hard.clone().and_then(|it| HardState::decode(it).ok());
+            hard.is_some_and(|hard| hard.disk_of(id, incarnation).is_some())
+        });
+        is_known
+            && self.level(n).is_none()
+            && !self.recovery.is_planned()
+            && self.hosts.initial_voters().len() > 1
+    }
+
     fn destroy_disk(&mut self, n: usize) {
+        let keeps_incarnation = self.hosts[n].overrides.keeps_incarnation && self.is_disk_bound(n);
         self.replacement.count_loss();
         self.crash(n, false);
         let host = &mut self.hosts[n];
         host.replace_disk();
+        if keeps_incarnation {
+            host.condition.disguised_boots.push(host.boot + 1..u64::MAX);
+            host.condition.unannounced = true;
+            host.gone = false;
+        }
 
         let node = host.id;
         let incarnation = host.incarnation;
@@ -113,7 +135,7 @@ impl World<'_> {
         self.report(n, Fact::DiskLost);
 
         let mut noticed_at = self.watch.now;
-        if self.hosts[n].overrides.restarts_unannounced {
+        if self.hosts[n].condition.unannounced {
             self.boot_soon(n);
             noticed_at =
                 noticed_at.saturating_add(self.election().saturating_mul(UNNOTICED_TIMEOUTS));
@@ -201,6 +223,7 @@ impl World<'_> {
 
         let id = self.hosts[n].id;
         let incarnation = self.hosts[n].incarnation;
+        let is_disguised = self.hosts[n].is_disguised();
         let term = view.term;
         let index = view.configuration;
         let member = view.members.contains(&id);
@@ -211,7 +234,9 @@ impl World<'_> {
         match step {
             // The node had no vote, and has already been accepted under its new incarnation.
             Step::Remove { .. }
-                if voter && view.lives.contains(&(id, Incarnation(incarnation))) =>
+                if voter
+                    && !is_disguised
+                    && view.lives.contains(&(id, Incarnation(incarnation))) =>
             {
                 self.hosts[n].condition.unannounced = false;
                 self.replacement.finish();
@@ -224,6 +249,8 @@ impl World<'_> {
             }
             // A deposed leader may predate the node's addition, which does not prove its removal.
             Step::Remove { .. } if self.hosts.is_superseded(index) => {}
+            // A disk under the old incarnation can never be added, so it is replaced in turn.
+            Step::Remove { .. } if is_disguised => self.destroy_disk(n),
             Step::Remove { .. } => {
                 self.hosts[n].condition.unannounced = false;
                 let add = Step::Add { requested_in: Term::ZERO, removed_at: index };

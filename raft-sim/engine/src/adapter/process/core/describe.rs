@@ -75,6 +75,7 @@ pub(super) fn label_of(message: &Envelope) -> MessageLabel {
             label.kind = MessageKind::NOT_MEMBER;
             label.last = notice.commit;
         }
+        Message::Disks(_) => label.kind = MessageKind::DISKS,
         _ => {}
     }
     label

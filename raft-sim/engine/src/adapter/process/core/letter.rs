@@ -7,8 +7,8 @@
 
 use bytes::Bytes;
 use raft_core::{
-    BootId, ClusterId, Entry, Envelope, GroupId, HardState, Incarnation, LogPosition, Message,
-    NodeId, ReadIndex, RecoveryEpoch, RoundId, SnapshotMeta, Term, wire,
+    BootId, ClusterId, DiskId, Entry, Envelope, GroupId, HardState, Incarnation, LogPosition,
+    Message, NodeId, ReadIndex, RecoveryEpoch, RoundId, SnapshotMeta, Term, wire,
 };
 
 use super::describe::{fold, label_of};
@@ -58,6 +58,7 @@ const BLANK: Envelope = Envelope {
     epoch: RecoveryEpoch { number: 0, plan_id: 0 },
     from: NodeId(0),
     from_incarnation: Incarnation(0),
+    from_disk: DiskId::NONE,
     to: NodeId(0),
     to_incarnation: Incarnation(0),
     term: Term::ZERO,
@@ -188,6 +189,7 @@ mod tests {
             epoch: RecoveryEpoch::default(),
             from: NodeId(1),
             from_incarnation: Incarnation(1),
+            from_disk: DiskId::NONE,
             to: NodeId(2),
             to_incarnation: Incarnation(1),
             term: Term(3),

@@ -259,15 +259,18 @@ fn apply_overrides(mut boot: Boot, overrides: &Told<'_>) -> Result<Boot, BootRef
     }
 
     if let Some(encoded) = overrides.words {
-        let stored = HardState::decode(encoded.clone())
+        let mut stored = HardState::decode(encoded.clone())
             .map_err(|error| BootRefused(format!("hard state: {error}")))?;
-        let hard = &mut boot.hard_state;
-        hard.newcomer = stored.newcomer;
-        hard.committed = stored.committed;
-        hard.marker = stored.marker;
-        hard.set_markers(stored.markers().to_vec());
-        hard.removed = stored.removed;
-        hard.grown_bytes = stored.grown_bytes;
+        // The simulator stores these fields itself, and a fault may have changed them.
+        let own = &boot.hard_state;
+        (stored.cluster, stored.epoch, stored.incarnation) =
+            (own.cluster, own.epoch, own.incarnation);
+        (stored.term, stored.vote, stored.promise_ns) = (own.term, own.vote, own.promise_ns);
+        (stored.disabled, stored.joined, stored.mark) = (own.disabled, own.joined, own.mark);
+        boot.hard_state = stored;
+    }
+    if let Some(secret) = overrides.secret {
+        boot = boot.with_secret(secret);
     }
     Ok(boot)
 }
