@@ -106,6 +106,8 @@
 )]
 
 extern crate alloc;
+#[cfg(feature = "tap")]
+extern crate std;
 
 /// Runs the examples in the driver guide as doctests.
 #[cfg(doctest)]
@@ -171,6 +173,9 @@ pub use message::{
     TransferRefused, VoteReply,
 };
 pub use node::Node;
+#[cfg(feature = "tap")]
+#[doc(hidden)]
+pub use node::tap;
 pub use note::Note;
 pub use options::{Options, OptionsError};
 pub use output::{Apply, ConfigChanged, Outcome, Output, Persist, ReadEntries, SendSnapshot};

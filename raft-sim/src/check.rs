@@ -8,8 +8,14 @@
 //! message explains the failure and gives a command that reproduces it on any host that has the
 //! file.
 
-use core::ops::{ControlFlow, Range};
-use std::{path::Path, thread::available_parallelism};
+use core::{
+    convert::identity,
+    ops::{ControlFlow, Range},
+};
+use std::{
+    path::{Path, PathBuf},
+    thread::available_parallelism,
+};
 
 use crate::{
     error::CliError,
@@ -24,7 +30,7 @@ use crate::{
         watched::{self, WatchedRun},
     },
     oracle::Rule,
-    outcome::{RunOptions, RunOutcome, Verdict},
+    outcome::{RunOptions, RunOutcome, RunStats, Verdict},
     schedule::{Schedule, axes::AxisFilter, plan::Plan, swarm},
     story::{self, lines},
     system::System,
@@ -119,19 +125,56 @@ fn check_schedules(
     seeds: Range<u64>,
     schedules: impl Fn(u64) -> Vec<Schedule> + Sync,
 ) {
-    let first = first_of(seeds.clone(), |seed| {
-        let repeats = trial::is_rechecked(seed - seeds.start, seed);
-        schedules(seed).into_iter().find_map(|schedule| find_problem(system, schedule, repeats))
-    });
-    let Some((seed, (schedule, problem))) = first else { return };
-
-    let (schedule, text) = match problem {
-        Problem::Failure(run) => shrink_and_explain(system, schedule, run),
-        Problem::Nondeterminism(text) => (schedule, text),
-    };
-    let path = std::env::temp_dir().join(format!("raft-sim-{}-{seed}.schedule.json", system.name));
-    let next_step = save(system, &schedule, &path);
+    let Some(found) = search(system, seeds, schedules, SHRINKING, &|_| ()) else { return };
+    let Found { seed, text, .. } = &found;
+    let next_step = found.save(system).map_or_else(identity, |path| replay_command(system, &path));
     panic!("{} failed with seed {seed}: {}\n\n{next_step}", system.name, text.trim_end());
+}
+
+/// The first run that has failed.
+pub(crate) struct Found {
+    pub(crate) seed: u64,
+    /// The schedule, which is shrunk if that was possible.
+    pub(crate) schedule: Schedule,
+    /// The verdict of the schedule, or `None` if its runs differ.
+    pub(crate) verdict: Option<Verdict>,
+    /// The summary and the explanation of the failure.
+    pub(crate) text: String,
+}
+
+impl Found {
+    /// Writes the schedule to the temporary directory. Returns its path, or an error message.
+    pub(crate) fn save(&self, system: &System) -> Result<PathBuf, String> {
+        let name = format!("raft-sim-{}-{}.schedule.json", system.name, self.seed);
+        let path = std::env::temp_dir().join(name);
+        match files::write(&path, write_schedule(&self.schedule).as_bytes()) {
+            Ok(()) => Ok(path),
+            Err(error) => Err(format!("the schedule could not be saved: {error}")),
+        }
+    }
+}
+
+/// Runs the `schedules` of each seed until one fails, and calls `on_pass` for those that do not.
+pub(crate) fn search(
+    system: &System,
+    seeds: Range<u64>,
+    schedules: impl Fn(u64) -> Vec<Schedule> + Sync,
+    shrinking: Limits,
+    on_pass: &(dyn Fn(&RunStats) + Sync),
+) -> Option<Found> {
+    let (seed, (schedule, problem)) = first_of(seeds.clone(), |seed| {
+        let repeats = trial::is_rechecked(seed - seeds.start, seed);
+        let mut schedules = schedules(seed).into_iter();
+        schedules.find_map(|schedule| find_problem(system, schedule, repeats, on_pass))
+    })?;
+
+    Some(match problem {
+        Problem::Failure(run) => {
+            let (schedule, verdict, text) = shrink_and_explain(system, schedule, run, shrinking);
+            Found { seed, schedule, verdict: Some(verdict), text }
+        }
+        Problem::Nondeterminism(text) => Found { seed, schedule, verdict: None, text },
+    })
 }
 
 /// Calls `work` for `seeds` on all processors, and returns the lowest seed that has a result.
@@ -156,7 +199,12 @@ enum Problem {
     Nondeterminism(String),
 }
 
-fn find_problem(system: &System, schedule: Schedule, repeats: bool) -> Option<(Schedule, Problem)> {
+fn find_problem(
+    system: &System,
+    schedule: Schedule,
+    repeats: bool,
+    on_pass: &dyn Fn(&RunStats),
+) -> Option<(Schedule, Problem)> {
     let options = RunOptions::default();
     let first = watched::execute(system, &schedule, &options);
     let has_failed = !passes(&first.outcome);
@@ -172,33 +220,41 @@ fn find_problem(system: &System, schedule: Schedule, repeats: bool) -> Option<(S
             return Some((schedule, Problem::Nondeterminism(text)));
         }
     }
+    if !has_failed {
+        on_pass(&first.outcome.stats);
+    }
     has_failed.then_some((schedule, Problem::Failure(first)))
 }
 
-/// Shrinks `schedule` within [`SHRINKING`] if possible, and returns it with its explanation.
-fn shrink_and_explain(system: &System, schedule: Schedule, run: WatchedRun) -> (Schedule, String) {
+/// Shrinks `schedule` within `limits` if possible, and returns it with its verdict and explanation.
+fn shrink_and_explain(
+    system: &System,
+    schedule: Schedule,
+    run: WatchedRun,
+    limits: Limits,
+) -> (Schedule, Verdict, String) {
     let options = RunOptions::default();
     // A hang is not shrunk, because each candidate that also hangs would leak a thread.
     if let Some(crash) = run.crash.as_ref().filter(|crash| crash.hangs()) {
         let outcome = watched::traced_again(system, &schedule, &options, crash);
         let text = format!("{}\n\n{}", summary(&outcome), explanation(&schedule, &outcome));
-        return (schedule, text);
+        return (schedule, outcome.verdict, text);
     }
 
     let Ended::Failed(failure) = trial::ended(system, &schedule, &options) else {
-        return (schedule, summary(&run.outcome));
+        return (schedule, run.outcome.verdict.clone(), summary(&run.outcome));
     };
     let Failure { cause, fingerprint, event, schedule: listed, .. } = *failure;
     let target = SameFailure::new(system, &options, cause, fingerprint, event);
-    let Ok((schedule, shrunk)) = target.shrink(listed, SHRINKING, &mut Unsaved) else {
-        return (schedule, summary(&run.outcome));
+    let Ok((schedule, shrunk)) = target.shrink(listed, limits, &mut Unsaved) else {
+        return (schedule, run.outcome.verdict.clone(), summary(&run.outcome));
     };
 
     let outcome =
         watched::execute(system, &schedule, &RunOptions { trace: true, ..options }).outcome;
     let verdict = summary(&outcome);
     let text = explanation(&schedule, &outcome);
-    (schedule, format!("{verdict}\n{}\n\n{text}", shrunk.told()))
+    (schedule, outcome.verdict, format!("{verdict}\n{}\n\n{text}", shrunk.told()))
 }
 
 /// A [`Keeper`] that saves no intermediate schedules and never stops.
@@ -214,12 +270,8 @@ impl Keeper for Unsaved {
     }
 }
 
-/// Writes `schedule` to `path`, and returns the command that replays it, or an error message.
-fn save(system: &System, schedule: &Schedule, path: &Path) -> String {
-    if let Err(error) = files::write(path, write_schedule(schedule).as_bytes()) {
-        return format!("the schedule could not be saved: {error}");
-    }
-
+/// Returns the command that replays the schedule at `path`.
+fn replay_command(system: &System, path: &Path) -> String {
     let (flag, value) = system.flag();
     let value = quoted(value);
     let path = quoted(&path.to_string_lossy());

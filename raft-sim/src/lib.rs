@@ -5,7 +5,8 @@
 //! it as a library to run simulations in your tests, or to test your own Raft implementation.
 //!
 //! To test your own state machine, use `Cluster` and `Simulation` (default feature `runtime`).
-//! `docs/build/testing.md` describes both.
+//! `docs/build/testing.md` describes both. To test your own driver of `raft-core`, use `embed`
+//! (default feature `embed`).
 //!
 //! All Cargo features are on by default. Without them, the crate builds faster, and still fuzzes,
 //! replays, shrinks and explains. `docs/reference/cli.md` lists what each feature adds.
@@ -81,6 +82,7 @@
 //! | `explore` | Exhaustive search of a small world of `raft-core` nodes. |
 //! | `export` | Conversion of a run to the formats of other tools. |
 //! | [`fuzz`], [`report`] | Fuzz campaigns and their reports. |
+//! | `embed` | Tests of your own driver, on a simulated network and file system. |
 //! | `runtime` | The system `runtime`: whole servers and clients on simulated files and connections. |
 //! | [`replay`], `story` | Replay and explanations. |
 //! | `script` | Schedules for scenario scripts, and the comparison of their output. |
@@ -104,8 +106,15 @@
 #[doc = include_str!("../../docs/build/testing.md")]
 struct Testing;
 
+/// Runs the examples in `docs/embed/testing.md` as doctests.
+#[cfg(all(doctest, feature = "embed"))]
+#[doc = include_str!("../../docs/embed/testing.md")]
+struct DriverTesting;
+
 pub mod check;
 pub mod cli;
+#[cfg(feature = "embed")]
+pub mod embed;
 mod explain;
 #[cfg(feature = "lab")]
 #[doc(hidden)]

@@ -39,6 +39,11 @@ impl Node {
         now: Instant,
     ) -> Result<Self, BootError> {
         let options: Arc<Options> = options.into();
+        #[cfg(feature = "tap")]
+        if super::tap::is_set() {
+            return super::tap::boot(options, boot, now);
+        }
+
         check_boot(&options, &boot)?;
 
         let quarantined = has_lost_entries(&boot);

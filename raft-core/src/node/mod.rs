@@ -30,6 +30,8 @@ pub(crate) mod skip;
 pub(crate) mod snapshot;
 pub(crate) mod stall;
 pub(crate) mod status;
+#[cfg(feature = "tap")]
+pub mod tap;
 pub(crate) mod timer;
 pub(crate) mod transfer;
 pub(crate) mod validate;
@@ -197,6 +199,11 @@ impl Node {
     /// clock regression, the lease is also discarded.
     #[inline(always)]
     pub fn step(&mut self, now: Instant, input: Input) -> Result<Accepted, Rejected> {
+        #[cfg(feature = "tap")]
+        if tap::is_set() {
+            return tap::step(self, now, input);
+        }
+
         // The fast path handles steady-state replication and passes everything else to the slow
         // path.
         self.step_fast(now, input)
@@ -320,6 +327,11 @@ impl Node {
     /// change [`Node::deadline`].
     #[inline]
     pub fn poll(&mut self) -> Option<Output> {
+        #[cfg(feature = "tap")]
+        if tap::is_set() {
+            return tap::poll(self);
+        }
+
         if self.outbox.is_empty() && (self.unsettled || self.due.known().is_none()) {
             self.refill();
         }

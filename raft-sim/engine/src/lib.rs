@@ -23,6 +23,9 @@ mod adapter;
 #[doc(hidden)]
 pub mod collections;
 pub mod digest;
+#[cfg(feature = "embed")]
+#[doc(hidden)]
+pub mod embed;
 pub mod error;
 #[doc(hidden)]
 pub mod escape;
@@ -31,6 +34,9 @@ pub mod exit;
 pub mod explain;
 #[doc(hidden)]
 pub mod files;
+#[cfg(feature = "embed")]
+#[doc(hidden)]
+pub mod fs;
 #[doc(hidden)]
 pub mod guard;
 pub mod oracle;
@@ -46,7 +52,7 @@ pub mod script;
 pub mod subject;
 pub mod system;
 mod systems;
-#[cfg(feature = "recordings")]
+#[cfg(feature = "tape")]
 #[doc(hidden)]
 pub mod tape;
 pub mod trace;

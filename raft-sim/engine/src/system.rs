@@ -13,7 +13,7 @@ use raft_cluster::script::Scenario;
 
 use crate::{
     host::{self, Hosted, Raft},
-    oracle::{Rule, RuleSet},
+    oracle::{Rule, RuleSet, coverage::Unit},
     outcome::{FatesMet, RunOptions, RunOutcome, RunStats, Verdict},
     process::{Kind, Liberties, Process, Promises, erased::ProcessFns},
     schedule::Schedule,
@@ -66,6 +66,13 @@ pub struct System {
 #[cfg(feature = "runtime")]
 pub(crate) type Run = fn(&Schedule, &RunOptions) -> RunOutcome;
 
+/// A user's driver, with the code that executes a schedule on it.
+#[cfg(feature = "embed")]
+#[doc(hidden)]
+pub trait RunDriver: core::fmt::Debug + Sync {
+    fn run(&self, schedule: &Schedule, options: &RunOptions) -> RunOutcome;
+}
+
 /// The code that executes the schedules of a system.
 #[derive(Clone, Copy, Debug)]
 enum Executor {
@@ -74,6 +81,9 @@ enum Executor {
     /// The simulator runs whole servers and clients of `raft-runtime`.
     #[cfg(feature = "runtime")]
     Runtime(Run),
+    /// The simulator runs a user's driver of `raft-core`.
+    #[cfg(feature = "embed")]
+    Driver(&'static dyn RunDriver),
 }
 
 // The factory is shared by all runs and no run mutates it, so a panic cannot leave it inconsistent.
@@ -136,10 +146,32 @@ impl System {
         Self { profile: "mixed-runtime", executor: Executor::Runtime(run), ..core }
     }
 
+    /// Creates a system called `name` for a user's `driver`.
+    #[cfg(feature = "embed")]
+    #[doc(hidden)]
+    pub fn driven_by(name: &'static str, driver: &'static dyn RunDriver) -> Self {
+        let core = Self::variant::<crate::process::core::Core>(name, 0);
+        // A driver may wait for each write.
+        let promises = Promises { commits_ahead_of_disk: false, ..core.promises };
+        Self { profile: "driver", promises, executor: Executor::Driver(driver), ..core }
+    }
+
+    /// Returns what the simulator runs for each node of this system.
+    #[doc(hidden)]
+    pub const fn unit(&self) -> Unit {
+        match self.executor {
+            Executor::World(_) => Unit::Node,
+            #[cfg(feature = "runtime")]
+            Executor::Runtime(_) => Unit::Server,
+            #[cfg(feature = "embed")]
+            Executor::Driver(_) => Unit::Driver,
+        }
+    }
+
     /// Returns whether this system runs whole servers and clients of `raft-runtime`.
     #[doc(hidden)]
     pub const fn is_runtime(&self) -> bool {
-        !matches!(self.executor, Executor::World(_))
+        matches!(self.unit(), Unit::Server)
     }
 
     /// Returns whether this system's nodes are those of `raft-core`.
@@ -152,8 +184,8 @@ impl System {
     pub(crate) fn check_script(&self, scenario: &Scenario) -> Result<(), String> {
         match self.executor {
             Executor::World(family) => support::check(scenario, family, &self.kind()),
-            #[cfg(feature = "runtime")]
-            Executor::Runtime(_) => Err(support::NO_BARE_NODES.to_owned()),
+            #[cfg(feature = "embed")]
+            _ => Err(support::NO_BARE_NODES.to_owned()),
         }
     }
 
@@ -221,6 +253,7 @@ impl System {
             (Some(constructor), _) => constructor(self.name),
             (_, Some(command)) => format!("raft_sim::pipe::system({command:?}).unwrap()"),
             _ if self.is_runtime() => "raft_sim::runtime::system()".to_owned(),
+            _ if self.unit() == Unit::Driver => "driver_test().system()".to_owned(),
             _ => format!(
                 "System::{constructor_name}::<{process}>({:?}, {})",
                 self.name, self.variant
@@ -251,7 +284,7 @@ impl System {
         options: &RunOptions,
         timeline: Option<&mut Timeline>,
     ) -> RunOutcome {
-        if self.is_runtime() && schedule.has_script() {
+        if self.unit() != Unit::Node && schedule.has_script() {
             return support::reject(support::NO_BARE_NODES);
         }
 
@@ -263,6 +296,8 @@ impl System {
             Executor::World(family) => run_kind(schedule, options, family, self.kind(), timeline),
             #[cfg(feature = "runtime")]
             Executor::Runtime(run) => run(schedule, options),
+            #[cfg(feature = "embed")]
+            Executor::Driver(driver) => driver.run(schedule, options),
         };
         let caught = catch_unwind(AssertUnwindSafe(run));
         caught.unwrap_or_else(|payload| cut_short(&place(), panic_text(payload.as_ref())))

@@ -293,7 +293,7 @@ impl Summary {
 
         let on = |axis: AxisId| stats.axes.get(axis as usize).is_some_and(|count| count.on);
         let declared = (system.promises, system.liberties);
-        self.marks.add(on, voters, declared, system.is_runtime(), &stats.marks);
+        self.marks.add(on, voters, declared, system.unit(), &stats.marks);
 
         match stats.lin {
             LinHow::Skipped => self.lin.skipped += 1,

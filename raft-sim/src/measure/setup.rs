@@ -137,12 +137,12 @@ impl Setup {
 
     /// Checks that the system can be measured, and that `settings` have led to a valid schedule.
     fn check(&self, settings: &[Setting]) -> Result<(), CliError> {
-        if self.system.is_runtime() {
+        if self.system.unit() != crate::oracle::coverage::Unit::Node {
             return Err(CliError::BadValue {
                 what: "the system to measure".to_owned(),
                 given: self.system.name.to_owned(),
                 expected: "a system of bare Raft nodes, such as core, because the clients of the \
-                           runtime do not report their latencies"
+                           runtime and of drivers do not report their latencies"
                     .to_owned(),
             });
         }

@@ -54,7 +54,7 @@ fn the_correct_core_passes_and_hits_every_reachable_coverage_point() {
         assert_passes(seed, &outcome);
 
         let declared = (small.promises, small.liberties);
-        tally.add(|axis| plan.has(axis), plan.voters, declared, false, &outcome.stats.marks);
+        tally.add(|axis| plan.has(axis), plan.voters, declared, small.unit(), &outcome.stats.marks);
     }
 
     let missing: Vec<_> = tally.gaps().iter().map(|gap| gap.point.name()).collect();

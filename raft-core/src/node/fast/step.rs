@@ -72,6 +72,11 @@ impl Node {
         now: Instant,
         payload: Bytes,
     ) -> Result<Accepted, Rejected> {
+        #[cfg(feature = "tap")]
+        if crate::node::tap::is_set() {
+            return crate::node::tap::step(self, now, Input::Propose(payload));
+        }
+
         if self.is_fast_at(now) && self.admits_fast(payload.len() as u64) {
             Ok(self.propose_fast(now, payload))
         } else {

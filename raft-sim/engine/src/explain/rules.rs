@@ -174,6 +174,11 @@ const fn summary_and_source(rule: Rule) -> (&'static str, &'static str) {
         R::AccessControl => {
             ("a server trusted a process beyond its certificate", "docs/operate/certificates.md")
         }
+        R::DriverStorage => {
+            ("a driver lost or changed what its node had written", "the driver contract")
+        }
+        R::DriverTransport => ("a driver changed or withheld messages", "docs/embed/testing.md"),
+        R::DriverDuties => ("a driver left work undone, or stopped", "docs/embed/testing.md"),
         R::CorruptionReal => {
             ("a server reported an intact disk as corrupt", "docs/reference/data-directory.md")
         }

@@ -176,6 +176,25 @@ defects! {
     ConfigurationNotStored, ConfigurationSafety, "voters differ from the log";
     ThreadUsed, Pure, "work on another thread";
     IndexRepeated, Sessions, "two calls of the state machine share an index";
+    WrongFirstBoot, DriverStorage, "wrong boot from an empty disk";
+    ReportedWriteLost, DriverStorage, "reported write lost";
+    WriteTorn, DriverStorage, "write not atomic";
+    BootDiffers, DriverStorage, "boot differs from the writes";
+    ReportedSnapshotLost, DriverStorage, "reported snapshot lost";
+    RecoveryFails, DriverStorage, "driver cannot start from its disk";
+    EntriesAltered, DriverStorage, "entry read back wrongly";
+    EntriesMissing, DriverStorage, "entries cannot be read back";
+    IdReused, DriverStorage, "id used again";
+    MessageAltered, DriverTransport, "message changed in transit";
+    MessagesWithheld, DriverTransport, "messages never arrive";
+    OutputIgnored, DriverDuties, "output never completed";
+    TickMissed, DriverDuties, "deadline missed";
+    NotPolled, DriverDuties, "node not polled";
+    OutdatedTime, DriverDuties, "outdated time";
+    RequestUnanswered, DriverDuties, "request never answered";
+    DriverStopped, DriverDuties, "driver stopped without a disk error";
+    TransferUnreported, SnapshotSupply, "end of a snapshot transfer never reported";
+    UnknownCommand, NothingLost, "command from no client";
 }
 
 impl Defect {
@@ -187,7 +206,7 @@ impl Defect {
     }
 
     /// Returns the result of a check for this defect, which has failed if there is a `problem`.
-    #[cfg(feature = "runtime")]
+    #[cfg(feature = "embed")]
     #[doc(hidden)]
     pub fn check(
         self,

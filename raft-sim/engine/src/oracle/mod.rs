@@ -150,7 +150,7 @@ impl Broken {
 pub type Check = Result<(), Box<Broken>>;
 
 /// The result of a check, with the defect that it has looked for.
-#[cfg(feature = "runtime")]
+#[cfg(feature = "embed")]
 #[doc(hidden)]
 pub type Checked = (Defect, Check);
 

@@ -227,6 +227,15 @@ rules! {
     AccessControl, "access-control", OnlyVotersCount,
         "A server accepts a peer only under the id in its certificate, and carries out only the \
          requests that a client's certificate allows.";
+    DriverStorage, "driver-storage", PersistBeforeSend,
+        "A driver boots its node from the result of a prefix of the node's writes that includes \
+         everything reported as durable, reads back what it wrote, and reuses no id.";
+    DriverTransport, "driver-transport", LaneOrder,
+        "A driver delivers a message unchanged or not at all, and delivers messages when the \
+         network works.";
+    DriverDuties, "driver-duties", LaneOrder,
+        "A driver executes and reports the work that its node requests, keeps the node's time, \
+         answers every request, and stops only after a disk error.";
 }
 
 impl Rule {

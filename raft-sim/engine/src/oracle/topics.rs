@@ -39,7 +39,7 @@ impl Rule {
             Self::ReadAfterApply => &[Read, Machine],
             Self::ApplyOnceInOrder | Self::StateMachineRuns | Self::SkipSafety => &[Machine],
             Self::RequestCompletion | Self::LabelsMonotone => &[Client],
-            Self::StoreDurable | Self::CorruptionReal => &[Files],
+            Self::StoreDurable | Self::CorruptionReal | Self::DriverStorage => &[Files],
             Self::Sessions | Self::EphemeralKeys | Self::Watches => &[Session],
             _ => &[],
         }

@@ -112,6 +112,10 @@ impl Purpose {
     pub(crate) const THEME_PLAN: Self = Self(39);
     /// The episodes of a focused plan.
     pub(crate) const THEME_EPISODES: Self = Self(40);
+    /// The kinds of fault and the rates of a plan for a user's driver.
+    pub(crate) const DRIVER_PLAN: Self = Self(41);
+    /// The triggered faults of a run of a user's driver.
+    pub(crate) const DRIVER_MOMENTS: Self = Self(42);
 }
 
 /// A deterministic random generator for one seed and one [`Purpose`].

@@ -138,7 +138,8 @@ pub enum Fault {
         #[serde(default, skip_serializing_if = "is_default", with = "target")]
         node: u64,
         /// The number of outputs of the triggering step that are executed before a kill or power loss.
-        /// For `Recovering` and `FileCreated`, this counts disk operations.
+        /// For `Recovering` and `FileCreated`, and for every moment of a driver, this counts disk
+        /// operations.
         #[serde(default, skip_serializing_if = "is_default")]
         after_outputs: u64,
         /// The fault to inject on that node.

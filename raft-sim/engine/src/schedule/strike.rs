@@ -29,11 +29,11 @@ pub enum Moment {
     SnapshotWritten,
     /// The node passes a snapshot to its state machine for installation.
     InstallBegun,
-    /// A server of the runtime is recovering its data directory after a restart.
+    /// A server of the runtime or a driver is recovering its data directory after a restart.
     Recovering,
-    /// A server of the runtime creates a file, such as the next segment of its log.
+    /// A server of the runtime or a driver creates a file, such as the next segment of its log.
     FileCreated,
-    /// A server of the runtime reads entries from its disk.
+    /// A server of the runtime or a driver reads entries from its disk.
     DiskRead,
 }
 

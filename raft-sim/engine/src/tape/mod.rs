@@ -4,21 +4,27 @@
 //! node's inputs and outputs. A [`Replica`] follows these steps, and the [`Reporter`] turns them into
 //! the same observations that a simulated node produces.
 
+mod moments;
 mod replica;
 
 use core::mem;
 use std::collections::BTreeMap;
 
+#[cfg(feature = "recordings")]
+use raft_core::driver::recording::Checkpoint;
 use raft_core::{
-    ClusterId, Configuration, EntryKind, Incarnation, Input, LogIndex, LogPosition, NodeId, Output,
-    PersistAck, Role,
-    driver::{LogChange, NodeState, PeerState, Step, recording::Checkpoint},
+    ClusterId, Configuration, EntryKind, EntryRef, HardState, Incarnation, Input, LogIndex,
+    LogPosition, NodeId, Output, PersistAck, Role,
+    driver::{LogChange, NodeState, PeerState, Step},
 };
 use raft_json::json;
 
 pub(crate) use self::replica::unknown;
-pub use self::replica::{Disk, Replica};
 use self::replica::{EventKind, SnapshotWrite, Work, Write, id_of, ids_of, unknown_at};
+pub use self::{
+    moments::{is_moment, moment_of_input},
+    replica::{Disk, Replica},
+};
 use crate::{
     explain::evidence::{Evidence, messages, steps},
     oracle::{Observation, Published},
@@ -283,17 +289,26 @@ impl Reporter {
     #[cfg(feature = "runtime")]
     pub fn disk_of(&self, watch: &Watch, log: &raft_core::driver::MemoryLog) -> Disk {
         let entries = log.runs().flat_map(|run| run.iter());
-        let mut disk = Disk::of(log.hard_state(), ids_upto(watch, log.first().prev()), entries);
+        self.disk_with(watch, log.hard_state(), log.first().prev(), entries)
+    }
+
+    /// Converts the contents of a disk whose `entries` follow the committed index `base`.
+    pub(crate) fn disk_with<'a>(
+        &self,
+        watch: &Watch,
+        hard: &HardState,
+        base: LogIndex,
+        entries: impl Iterator<Item = EntryRef<'a>>,
+    ) -> Disk {
+        let mut disk = Disk::of(hard, ids_upto(watch, base), entries);
         self.normalize_ids(&mut disk.ids);
         disk
     }
 
     /// Converts the contents of the disk in a `checkpoint`.
+    #[cfg(feature = "recordings")]
     pub(crate) fn disk_at(&self, watch: &Watch, checkpoint: &Checkpoint) -> Disk {
-        let Checkpoint { hard_state, base, entries, .. } = checkpoint;
-        let mut disk = Disk::of(hard_state, ids_upto(watch, *base), entries.iter());
-        self.normalize_ids(&mut disk.ids);
-        disk
+        self.disk_with(watch, &checkpoint.hard_state, checkpoint.base, checkpoint.entries.iter())
     }
 
     /// Returns which of the `possible` contents of its disk `node` has started with. The first of

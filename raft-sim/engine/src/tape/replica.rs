@@ -2,9 +2,11 @@
 
 use std::collections::VecDeque;
 
+#[cfg(feature = "recordings")]
+use raft_core::driver::recording::Checkpoint;
 use raft_core::{
     EntryRef, HardState, Input, LogIndex, LogPosition, Output, Persist, PersistAck, Term,
-    driver::{LogChange, NodeState, Step, recording::Checkpoint},
+    driver::{LogChange, NodeState, Step},
 };
 
 use crate::process::{
@@ -148,7 +150,7 @@ impl Replica {
     }
 
     /// Starts to follow `node`, which has just booted from `disk`.
-    #[cfg(feature = "runtime")]
+    #[cfg(feature = "embed")]
     pub fn of(node: &raft_core::Node, disk: Disk) -> Self {
         let unwritten = LogChange::of(node, LogIndex(disk.last() + 1));
         let mut replica = Self::new(NodeState::of(node), disk, &unwritten);
@@ -160,6 +162,7 @@ impl Replica {
     }
 
     /// Starts to follow the node of a `checkpoint`.
+    #[cfg(feature = "recordings")]
     pub(crate) fn at(checkpoint: &Checkpoint, disk: Disk) -> Self {
         let mut replica = Self::new(checkpoint.state.clone(), disk, &checkpoint.unwritten);
         replica.append(checkpoint.entries.iter().map(|at| at.position));
@@ -240,7 +243,7 @@ impl Replica {
     }
 
     /// Returns the observation that the node is down, with the writes that it had reported as durable.
-    #[cfg(feature = "runtime")]
+    #[cfg(feature = "embed")]
     pub fn crashed(&self, power_loss: bool, writes_lost: u64) -> crate::oracle::Observation<'_> {
         let Disk { hard, ids: log } = &self.disk;
         let node = self.state.id;

@@ -119,7 +119,7 @@ impl Recorder {
 
     /// Records that the entries up to `index` have placeholder terms. `term` is the real term at
     /// `index`, if the caller knows it.
-    #[cfg(feature = "recordings")]
+    #[cfg(feature = "tape")]
     pub(crate) fn inherit(&mut self, index: u64, term: Option<u64>) {
         let known = (self.inherited.index == index).then_some(self.inherited.term);
         let inherited = Inherited { index, term: term.or(known).unwrap_or(0) };

@@ -9,7 +9,7 @@ pub mod clock;
 mod diagnosis;
 pub(crate) mod disk;
 mod dispatch;
-mod event;
+pub(crate) mod event;
 pub(crate) mod evidence;
 mod excuses;
 pub mod fault;

@@ -31,7 +31,7 @@ impl FaultCounts {
     }
 
     /// Counts one injected fault for each bit that is set in `axes`.
-    pub(super) fn count_each(&mut self, mut axes: u32) {
+    pub(crate) fn count_each(&mut self, mut axes: u32) {
         while axes != 0 {
             let at = axes.trailing_zeros() as usize;
             axes &= !(1 << at);

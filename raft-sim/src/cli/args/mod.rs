@@ -102,8 +102,8 @@ pub struct PlanArgs {
     pub system: Option<String>,
     /// Fault profile, which determines the length of runs and the mix of faults: smoke, calm,
     /// default, harsh, deep, soak, runtime, corruption, groups, groups-corruption, mixed,
-    /// mixed-harsh or mixed-runtime (default: `mixed-harsh` for raft-core, `mixed-runtime` for the
-    /// runtime, `mixed` for other systems).
+    /// mixed-harsh, mixed-runtime or driver (default: `mixed-harsh` for raft-core, `mixed-runtime`
+    /// for the runtime, `driver` for your own driver, `mixed` for other systems).
     #[arg(long, env = "RAFT_SIM_PROFILE", value_name = "NAME")]
     pub profile: Option<String>,
     /// Override a parameter that is otherwise generated from the seed, such as voters=5,

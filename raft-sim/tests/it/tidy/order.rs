@@ -37,13 +37,13 @@ const ENGINE: Order = &[
     &["layer"],
     &["process"],
     &["explain", "host"],
-    &["oracle"],
+    &["fs", "oracle"],
     &["outcome", "rules"],
     &["world"],
     &["system", "tape"],
     &["naive"],
     &["guard", "pipe", "script", "trace"],
-    &["recording", "replay"],
+    &["embed", "recording", "replay"],
     &["adapter", "systems"],
     &["lib"],
 ];
@@ -54,7 +54,7 @@ const FRONT_DOOR: Order = &[
     &["fuzz"],
     &["report"],
     &["check", "export", "measure"],
-    &["cli", "simulation"],
+    &["cli", "embed", "simulation"],
     &["lib", "main"],
 ];
 

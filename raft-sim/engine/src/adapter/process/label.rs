@@ -50,6 +50,8 @@ impl MessageKind {
     pub const CALL: Self = Self(16);
     /// Any message of a chunked snapshot transfer.
     pub const CHUNK: Self = Self(17);
+    /// The bytes that a user's driver sends, which may hold any messages.
+    pub const FRAME: Self = Self(18);
 
     /// Returns a human-readable name, or `other` for an unknown kind.
     #[must_use]
@@ -72,6 +74,7 @@ impl MessageKind {
             Self::TALK => "talk",
             Self::CALL => "call",
             Self::CHUNK => "chunk",
+            Self::FRAME => "frame",
             _ => "other",
         }
     }

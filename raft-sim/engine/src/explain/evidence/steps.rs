@@ -3,7 +3,7 @@
 //! The simulator drives most systems through [`Input`] and [`Effect`]. Servers and recordings
 //! report the inputs and outputs of `raft-core` itself.
 
-#[cfg(feature = "recordings")]
+#[cfg(feature = "tape")]
 use raft_core::{Input as CoreInput, Output};
 use raft_core::{LogIndex, NodeId, SnapshotMeta};
 
@@ -70,7 +70,7 @@ pub(crate) fn of_input<P: Process>(n: u64, now: u64, input: &Input<P>) -> Option
 }
 
 /// Describes an input of the `raft-core` node `n`.
-#[cfg(feature = "recordings")]
+#[cfg(feature = "tape")]
 pub(crate) fn of_core_input(n: u64, input: &CoreInput) -> Option<Evidence> {
     let request = |topic, text: String| (topic, format!("receives the request: {text}"));
     let (topic, text) = match input {
@@ -148,7 +148,7 @@ pub(crate) fn of_effect<P: Process>(n: u64, effect: &Effect<P>) -> Option<Eviden
 }
 
 /// Describes an output of the `raft-core` node `n`.
-#[cfg(feature = "recordings")]
+#[cfg(feature = "tape")]
 pub(crate) fn of_output(n: u64, output: &Output) -> Option<Evidence> {
     let (topic, text) = match output {
         Output::Persist(write) => {

@@ -14,7 +14,7 @@ mod watch;
 #[doc(hidden)]
 pub use purpose::Purpose;
 pub use reach::Asks;
-pub use tally::{GATE_RUNS, Gap, Tally};
+pub use tally::{GATE_RUNS, Gap, Tally, Unit};
 pub(super) use watch::Coverage;
 
 macro_rules! points {

@@ -27,6 +27,17 @@ pub struct Tally {
     pub hit: Vec<u64>,
 }
 
+/// What the simulator runs for each node of a system.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unit {
+    /// A bare node, which the simulator drives.
+    Node,
+    /// A user's driver. The simulator sees only the steps of its node.
+    Driver,
+    /// A server of `raft-runtime`, whose node records its steps.
+    Server,
+}
+
 /// A coverage point that too few runs reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
@@ -67,14 +78,13 @@ impl Default for Tally {
 
 impl Tally {
     /// Adds one run to the coverage statistics. `has` returns whether a kind of fault was enabled,
-    /// and `marks` are the hit counts of the coverage points. If the nodes ran `in_servers`, the
-    /// simulator saw only their recorded steps.
+    /// and `marks` are the hit counts of the coverage points.
     pub fn add(
         &mut self,
         has: impl Fn(AxisId) -> bool,
         voters: u32,
         declared: (Promises, Liberties),
-        in_servers: bool,
+        unit: Unit,
         marks: &[u64],
     ) {
         let (promises, liberties) = declared;
@@ -98,14 +108,14 @@ impl Tally {
                 Asks::Chunks => was_hit(Point::SnapshotInChunks),
             };
             let is_armed = if point.is_of_runtime() {
-                in_servers
+                unit == Unit::Server
                     && point.runtime_axis().is_none_or(&has)
                     && (has_groups || !point.needs_named_groups())
             } else {
                 is_supported
                     && !point.is_out_of_reach(liberties)
                     && !(layer && point.is_below_layer())
-                    && (!in_servers || point.shows_in_servers())
+                    && (unit == Unit::Node || point.shows_in_servers())
                     && voters >= point.voters_min()
                     && (needs.is_empty() || needs.iter().any(|axis| has(*axis)))
                     && point.needs_all().iter().all(|axis| has(*axis))
@@ -155,7 +165,7 @@ mod tests {
         promises: Promises,
         marks: &[u64],
     ) {
-        tally.add(has, voters, (promises, Liberties::default()), false, marks);
+        tally.add(has, voters, (promises, Liberties::default()), Unit::Node, marks);
     }
 
     #[test]
@@ -234,7 +244,7 @@ mod tests {
     fn points_that_a_declared_deviation_rules_out_are_not_required() {
         let armed = |liberties, mark: Point| {
             let mut tally = Tally::default();
-            tally.add(|_| true, 3, (ALL, liberties), false, &[0; POINTS]);
+            tally.add(|_| true, 3, (ALL, liberties), Unit::Node, &[0; POINTS]);
             tally.armed[mark as usize] == 1
         };
         let waits = Liberties { waits_for_disk: true, ..Liberties::default() };

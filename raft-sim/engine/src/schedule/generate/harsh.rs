@@ -67,10 +67,10 @@ impl Plan {
         if Theme::of(&self.stratum).is_some_and(|theme| themes.contains(&theme)) { 3 } else { 1 }
     }
 
-    /// Returns the number of nodes that timed faults may target: all nodes in a harsh profile,
+    /// Returns the number of nodes that timed faults may target: all nodes in a harsh profile or `driver`,
     /// and otherwise only the initial voters.
     pub(super) fn fault_targets(&self) -> u32 {
-        if self.is_harsh() { self.nodes() } else { self.voters }
+        if self.is_harsh() || self.is_for_drivers() { self.nodes() } else { self.voters }
     }
 }
 

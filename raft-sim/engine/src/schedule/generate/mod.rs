@@ -25,6 +25,7 @@ mod admission;
 mod biases;
 #[doc(hidden)]
 pub mod driver;
+mod embed;
 mod episodes;
 mod focus;
 mod harsh;

@@ -34,6 +34,8 @@ pub enum ProfileId {
     MixedHarsh,
     /// Runs like those of `mixed`, with the faults of `runtime`, corruption and named groups.
     MixedRuntime,
+    /// Short runs for a user's driver, with many crashes in the middle of disk work.
+    Driver,
 }
 
 impl ProfileId {
@@ -52,6 +54,7 @@ impl ProfileId {
         Self::Mixed,
         Self::MixedHarsh,
         Self::MixedRuntime,
+        Self::Driver,
     ];
 
     /// Returns the name of this profile in `--profile` and in seed tokens.
@@ -71,6 +74,7 @@ impl ProfileId {
             Self::Mixed => "mixed",
             Self::MixedHarsh => "mixed-harsh",
             Self::MixedRuntime => "mixed-runtime",
+            Self::Driver => "driver",
         }
     }
 
@@ -95,6 +99,7 @@ impl ProfileId {
                 RunLength { ops: 60, chaos_elections: 100, events_max: 600_000 }
             }
             Self::MixedRuntime => RunLength { ops: 80, chaos_elections: 80, events_max: 600_000 },
+            Self::Driver => RunLength { ops: 100, chaos_elections: 50, events_max: 300_000 },
         }
     }
 
@@ -102,7 +107,7 @@ impl ProfileId {
     pub(super) const fn added_axes(self) -> &'static [AxisId] {
         match self {
             Self::Smoke | Self::Default | Self::Deep | Self::Soak | Self::Calm | Self::Harsh => &[],
-            Self::Mixed | Self::MixedHarsh => &[],
+            Self::Mixed | Self::MixedHarsh | Self::Driver => &[],
             Self::Runtime | Self::Groups | Self::MixedRuntime => {
                 &[AxisId::Connections, AxisId::ClientFaults, AxisId::Operations]
             }

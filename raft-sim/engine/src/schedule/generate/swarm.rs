@@ -18,7 +18,7 @@ use crate::{
         generate::{
             admission,
             biases::{self, Biases},
-            driver,
+            driver, embed,
             focus::Focus,
             harsh, operate, ops, runtime,
             theme::Theme,
@@ -84,6 +84,11 @@ fn sample_plan(id: ProfileId, seed: u64) -> SampledPlan {
     let mut random = Stream::new(seed, Purpose::PLAN);
     let Stratum { name: stratum, mut axes } = Stratum::sample(&mut random, id == ProfileId::Calm);
     let SampledPlan { mut plan, axes: rare } = sample_broad_plan(id, stratum, seed, &mut random);
+    if id == ProfileId::Driver {
+        let axes = embed::shape(&mut plan, &mut Stream::new(seed, Purpose::DRIVER_PLAN));
+        return SampledPlan { plan, axes };
+    }
+
     match stratum {
         "calm" => {}
         "single-axis" => axes = rare.first().map_or(axes, |axis| vec![*axis]),
@@ -434,7 +439,7 @@ mod tests {
         assert_eq!(
             plan("defualt", 1).unwrap_err().to_string(),
             "unknown profile \"defualt\"; use one of: smoke, default, deep, soak, calm, harsh, runtime, \
-             corruption, groups, groups-corruption, mixed, mixed-harsh, mixed-runtime"
+             corruption, groups, groups-corruption, mixed, mixed-harsh, mixed-runtime, driver"
         );
     }
 

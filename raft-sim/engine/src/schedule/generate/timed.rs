@@ -10,7 +10,7 @@ use crate::{
         Fault, TimedFault,
         check::TIME_MAX_NS,
         generate::{
-            driver, episodes, harsh,
+            driver, embed, episodes, harsh,
             injection::Injection,
             operate,
             partition::{Shape, isolate, sample_shape},
@@ -33,14 +33,16 @@ pub(crate) fn sample_faults(plan: &Plan, seed: u64) -> Vec<TimedFault> {
     faults.extend(cluster_power(plan, &mut Stream::new(seed, Purpose::CLUSTER_POWER)));
     faults.extend(clogs(plan, &mut Stream::new(seed, Purpose::CLOG)));
     faults.extend(pauses(plan, &mut Stream::new(seed, Purpose::PAUSE)));
-    faults.extend(operate::changes(plan, &mut Stream::new(seed, Purpose::CHANGE)));
+    let changes = if plan.is_for_drivers() { embed::changes } else { operate::changes };
+    faults.extend(changes(plan, &mut Stream::new(seed, Purpose::CHANGE)));
     faults.extend(operate::leadership(plan, &mut Stream::new(seed, Purpose::LEADERSHIP)));
     faults.extend(upgrade::levels(plan, &mut Stream::new(seed, Purpose::VERSIONS)));
     let poison = times(plan, plan.poison.gap_ns, &mut Stream::new(seed, Purpose::POISON));
     faults.extend(poison.into_iter().map(|at| Injection::new(at, Fault::Poison {})));
     faults.extend(lost_disks(plan, &mut Stream::new(seed, Purpose::REPLACE)));
     faults.extend(lost_majority(plan, &mut Stream::new(seed, Purpose::RECOVERY)));
-    faults.extend(driver::full_stores(plan, &mut Stream::new(seed, Purpose::PRESSURE)));
+    let disk_faults = if plan.is_for_drivers() { embed::disk_errors } else { driver::full_stores };
+    faults.extend(disk_faults(plan, &mut Stream::new(seed, Purpose::PRESSURE)));
     faults.extend(driver::unreachable_reports(plan, &mut Stream::new(seed, Purpose::UNREACHABLE)));
     faults.extend(driver::disabled_nodes(plan, &mut Stream::new(seed, Purpose::DISABLE)));
     faults.extend(driver::snapshot_requests(plan, &mut Stream::new(seed, Purpose::POLICY)));
@@ -48,6 +50,7 @@ pub(crate) fn sample_faults(plan: &Plan, seed: u64) -> Vec<TimedFault> {
     faults.extend(harsh::faults(plan, seed));
     faults.extend(runtime::faults(plan, seed));
     faults.extend(episodes::faults(plan, seed));
+    faults.extend(embed::triggered(plan, &mut Stream::new(seed, Purpose::DRIVER_MOMENTS)));
 
     faults.sort_by_key(|injection| injection.at_ns);
     (1..)

@@ -26,15 +26,16 @@ impl TriggeredFault {
         self.node == Fault::ANY_NODE || self.node == node.0
     }
 
+    /// Returns whether the fault ends the process.
+    pub(crate) const fn is_crash(&self) -> bool {
+        matches!(self.strike, Strike::Kill | Strike::PowerLoss | Strike::PowerLossOfAll)
+    }
+
     /// Returns how many outputs of the triggering step are executed before the fault. All of them
     /// are if the fault is not a crash.
     pub fn outputs_left(&self) -> usize {
-        match self.strike {
-            Strike::Kill | Strike::PowerLoss | Strike::PowerLossOfAll => {
-                usize::try_from(self.after_outputs).unwrap_or(usize::MAX)
-            }
-            Strike::CutOff | Strike::OldMessages | Strike::Rush => usize::MAX,
-        }
+        let outputs = if self.is_crash() { self.after_outputs } else { u64::MAX };
+        usize::try_from(outputs).unwrap_or(usize::MAX)
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{
     escape::neutralised,
     random::stream::{Purpose, Stream},
     runtime::{
-        fs::Disk,
+        fs::{Disk, directory},
         stream::{HostId, Link, Net},
     },
     units,
@@ -136,7 +136,7 @@ impl<M: Replicated> Processes<M> {
         options.may_create = true;
         options.segment_bytes = 64 << 10;
         let Some(server) = self.servers.get_mut(&node) else { return Ok(()) };
-        let storage = Storage::open(server.disk.mount(), None, options)?;
+        let storage = Storage::open(directory(&server.disk), None, options)?;
         let (engine, handle) = (self.boot)(settings, server_settings, storage, entropy)?;
 
         server.handle = Some(handle);

@@ -1,6 +1,6 @@
 //! Injects the timed and the triggered faults of a schedule.
 
-use raft_core::{EntryKind, Input, NodeId, Options, Output, Role};
+use raft_core::{NodeId, Options};
 
 use super::{Event, World, choose, mistakes::Misconfiguration, partitions::links_of, tasks::Duty};
 use crate::{
@@ -18,33 +18,6 @@ use crate::{
 
 /// The code of a fault's event in the digest.
 const FAULT_EVENT_CODE: u64 = 9;
-
-/// Returns the moment that occurs if a node acts on `input`.
-pub(super) const fn moment_of_input(input: &Input) -> Option<Moment> {
-    match input {
-        Input::Propose(_) | Input::ProposeWith(_) => Some(Moment::ProposalAccepted),
-        Input::ChangeConfig(_) | Input::TransferLeader(_) => Some(Moment::OperationAccepted),
-        _ => None,
-    }
-}
-
-/// Returns whether `output` of the node `id` marks `moment`.
-pub(super) fn is_moment(moment: Moment, id: NodeId, output: &Output) -> bool {
-    match (moment, output) {
-        (Moment::Elected, Output::RoleChanged { role, .. }) => *role == Role::Leader,
-        (Moment::ChangeWritten, Output::Persist(write)) => {
-            write.entries.iter().any(|at| at.entry.kind.base() == EntryKind::CONFIGURATION)
-        }
-        (Moment::VoteWritten, Output::Persist(write)) => {
-            write.hard_state().and_then(|hard| hard.vote).is_some_and(|vote| vote != id)
-        }
-        (Moment::TailCut, Output::Persist(write)) => write.truncate_from().is_some(),
-        (Moment::SnapshotWritten, Output::Persist(write)) => write.snapshot().is_some(),
-        (Moment::InstallBegun, Output::InstallSnapshot(_))
-        | (Moment::DiskRead, Output::ReadEntries(_)) => true,
-        _ => false,
-    }
-}
 
 /// Returns the host of the node with this id. The schedule has been checked, so it exists.
 const fn host_of(node: u64) -> usize {

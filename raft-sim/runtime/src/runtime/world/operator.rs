@@ -15,7 +15,11 @@ use crate::{
     explain::words,
     oracle::{Phase, servers},
     process::core::operate::operation_of,
-    runtime::{Application, fs::Disk, ledger::Purpose},
+    runtime::{
+        Application,
+        fs::{Disk, directory},
+        ledger::Purpose,
+    },
     schedule::{Operation, strike::Oddity},
     tape::Reporter,
     units::Ns,
@@ -239,8 +243,12 @@ impl<'a, A: Application> World<'a, A> {
             server.moves = moves;
             server.is_upgraded = true;
             if server.start == Start::Bootstrap {
-                let restored =
-                    restore_into(&backup.bytes[..], "the backup", server.disk.mount(), RESTORE_GAP);
+                let restored = restore_into(
+                    &backup.bytes[..],
+                    "the backup",
+                    directory(&server.disk),
+                    RESTORE_GAP,
+                );
                 self.record(servers::check_restore(id, restored.err()));
             }
             self.servers[host] = server;

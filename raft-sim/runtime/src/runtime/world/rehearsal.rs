@@ -8,7 +8,10 @@ use raft_runtime::{Error, store::Storage};
 use super::{World, choose, tapes::Tape};
 use crate::{
     oracle::servers,
-    runtime::{Application, fs::Disk},
+    runtime::{
+        Application,
+        fs::{Disk, directory},
+    },
     tape,
 };
 
@@ -69,7 +72,7 @@ impl<A: Application> World<'_, A> {
     ) -> Result<tape::Disk, String> {
         let id = self.servers[host].id;
         let tape = Tape::default();
-        let storage = Storage::open(disk.mount(), None, self.sizes.storage).map_err(Error::from);
+        let storage = Storage::open(directory(disk), None, self.sizes.storage).map_err(Error::from);
         let started = storage.and_then(|storage| self.open_server(host, storage, &tape));
         let _engine = started.map_err(|error| error.to_string())?;
 

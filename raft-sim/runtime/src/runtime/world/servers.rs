@@ -12,7 +12,6 @@ use raft_runtime::{
 use super::{
     Event, World, choose,
     damage::{Damage, MemberRole},
-    faults::{is_moment, moment_of_input},
     groups::FIRST_GROUP,
     host_of,
     mistakes::Misconfiguration,
@@ -27,11 +26,11 @@ use crate::{
     oracle::{Observation, coverage::Point, servers},
     runtime::{
         Application,
-        fs::{DATABASE_PREFIX, Disk},
+        fs::{DATABASE_PREFIX, Disk, directory},
         probe::Probe,
     },
     schedule::{Fault, Incident, Schedule, strike::Moment},
-    tape::{self, Replica},
+    tape::{self, Replica, is_moment, moment_of_input},
     units::Ns,
     world::TriggeredFault,
 };
@@ -260,7 +259,7 @@ impl<A: Application> World<'_, A> {
             recorder.has_sessions = true;
         }
         let Server { disk, tape, .. } = &self.servers[host];
-        let storage = Storage::open_or_stand_in(disk.mount(), None, self.sizes.storage);
+        let storage = Storage::open_or_stand_in(directory(disk), None, self.sizes.storage);
         let started =
             storage.map_err(Error::from).and_then(|storage| self.open_server(host, storage, tape));
         self.record_files(host);

@@ -21,7 +21,11 @@ use super::{
 use crate::{
     oracle::{Phase, groups},
     runtime::{
-        Application, fs::DATABASE_PREFIX, ledger::SharedLedger, probe::Probe, stored::Stored,
+        Application,
+        fs::{DATABASE_PREFIX, directory},
+        ledger::SharedLedger,
+        probe::Probe,
+        stored::Stored,
     },
     workload::{kv, reads::Level},
 };
@@ -195,7 +199,7 @@ impl<'a, A: Application> World<'a, A> {
 
         let number = group.places[host].discarded_databases;
         let file = format!("{DATABASE_PREFIX}{}-{number}", group.name);
-        runtime.group_as(config, Stored::open(machine, server.disk.mount(), &file)?)
+        runtime.group_as(config, Stored::open(machine, directory(&server.disk), &file)?)
     }
 
     fn start_group_clients(

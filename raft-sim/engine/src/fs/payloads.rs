@@ -51,7 +51,7 @@ fn payloads(segment: &[u8]) -> Vec<(LogIndex, Range<usize>)> {
 
 impl Disk {
     /// Flips a bit in the payload of a durable entry whose index `is_allowed`, and describes that.
-    pub(crate) fn corrupt_payload(
+    pub fn corrupt_payload(
         &self,
         is_allowed: impl Fn(LogIndex) -> bool,
         random: &mut Stream,

@@ -10,7 +10,7 @@ use crate::random::stream::Stream;
 
 /// A way in which a disk or an operator destroys durable data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Corruption {
+pub enum Corruption {
     FlipBit,
     ZeroSector,
     /// An earlier write is undone. Needs [`Disk::keep_history`].
@@ -24,7 +24,7 @@ pub(crate) enum Corruption {
 }
 
 impl Corruption {
-    pub(crate) const ALL: [Self; 7] = [
+    pub const ALL: [Self; 7] = [
         Self::FlipBit,
         Self::ZeroSector,
         Self::LostWrite,
@@ -36,9 +36,9 @@ impl Corruption {
 }
 
 /// A corruption that has changed a file.
-pub(crate) struct Corrupted {
-    pub(crate) file: String,
-    pub(crate) description: String,
+pub struct Corrupted {
+    pub file: String,
+    pub description: String,
 }
 
 /// A byte of a named file.
@@ -50,12 +50,12 @@ struct Place {
 
 impl Disk {
     /// Starts to keep a sample of the data that is overwritten.
-    pub(crate) fn keep_history(&self) {
+    pub fn keep_history(&self) {
         self.state().history.get_or_insert_with(BTreeMap::new);
     }
 
     /// Corrupts a random file. Returns `None` if nothing has changed.
-    pub(crate) fn corrupt(&self, kind: Corruption, word: u64) -> Option<Corrupted> {
+    pub fn corrupt(&self, kind: Corruption, word: u64) -> Option<Corrupted> {
         self.state().corrupt(kind, &mut choices(word))
     }
 }

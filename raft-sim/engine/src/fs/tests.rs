@@ -3,10 +3,7 @@ use std::{collections::BTreeSet, io::ErrorKind};
 use super::*;
 
 fn read(disk: &Disk, name: &str) -> Option<Vec<u8>> {
-    let file = disk.mount().open(name).ok()?;
-    let mut bytes = vec![0; file.size().unwrap() as usize];
-    file.read_at(0, &mut bytes).unwrap();
-    Some(bytes)
+    Some(disk.mount().open(name).ok()?.read().unwrap())
 }
 
 /// Returns a disk whose file `a` durably holds three sectors of ones.
@@ -59,6 +56,24 @@ fn a_rename_is_atomic_and_needs_a_directory_sync() {
 
     fs.sync_dir().unwrap();
     assert_eq!(after_power_losses(&disk, inspect), [(2, false)].into());
+}
+
+#[test]
+fn a_sync_covers_only_the_changes_before_it_began() {
+    let disk = disk();
+    let fs = disk.mount();
+    let file = fs.create("b").unwrap();
+    file.append(&[2]).unwrap();
+    let (names, writes) = (fs.changes(), file.changes());
+
+    file.write_at(0, &[3]).unwrap();
+    fs.remove("a").unwrap();
+    file.sync_upto(writes).unwrap();
+    fs.sync_dir_upto(names).unwrap();
+
+    let inspect = |disk: &Disk| (read(disk, "b").unwrap()[0], read(disk, "a").is_some());
+    let expected = [(2, false), (2, true), (3, false), (3, true)];
+    assert_eq!(after_power_losses(&disk, inspect), expected.into());
 }
 
 #[test]

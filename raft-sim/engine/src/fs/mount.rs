@@ -5,8 +5,6 @@ use std::{
     sync::MutexGuard,
 };
 
-use raft_runtime::store::{Fs, FsFile, FsLock};
-
 use super::{
     Disk, Failure, Inode, State,
     file::{File, SECTOR},
@@ -16,15 +14,17 @@ use crate::explain::evidence::plain;
 /// The maximum size of a file, so that a wild offset is an error instead of a huge allocation.
 const FILE_BYTES_MAX: u64 = 1 << 30;
 
+/// The directory as one process sees it. After a crash, all its operations fail.
 #[derive(Clone, Debug)]
-pub(super) struct Mount {
+pub struct Mount {
     disk: Disk,
     /// The disk's number of crashes when it was mounted.
     crashes: u64,
 }
 
+/// An open file, which stays usable after it is renamed or removed.
 #[derive(Debug)]
-struct OpenFile {
+pub struct OpenFile {
     mount: Mount,
     inode: Inode,
 }
@@ -57,9 +57,9 @@ impl Mount {
         Ok(state)
     }
 
-    fn open_inode(&self, state: &mut State, inode: Inode) -> Box<dyn FsFile> {
+    fn open_inode(&self, state: &mut State, inode: Inode) -> OpenFile {
         state.file(inode).handles += 1;
-        Box::new(OpenFile { mount: self.clone(), inode })
+        OpenFile { mount: self.clone(), inode }
     }
 }
 
@@ -103,18 +103,18 @@ impl State {
     }
 }
 
-impl Fs for Mount {
-    fn path(&self) -> String {
+impl Mount {
+    pub fn path(&self) -> String {
         self.disk.state().path.clone()
     }
 
-    fn open(&self, name: &str) -> io::Result<Box<dyn FsFile>> {
+    pub fn open(&self, name: &str) -> io::Result<OpenFile> {
         let mut state = self.enter()?;
         let inode = *state.names.get(name).ok_or(ErrorKind::NotFound)?;
         Ok(self.open_inode(&mut state, inode))
     }
 
-    fn create(&self, name: &str) -> io::Result<Box<dyn FsFile>> {
+    pub fn create(&self, name: &str) -> io::Result<OpenFile> {
         let mut state = self.enter()?;
         if let Some(&inode) = state.names.get(name) {
             return Ok(self.open_inode(&mut state, inode));
@@ -131,72 +131,91 @@ impl Fs for Mount {
         state.last_inode += 1;
         let inode = state.last_inode;
         state.names.insert(name.into(), inode);
-        state.unsynced_names.push((inode, Some(name.into())));
+        state.change_name(inode, Some(name));
         Ok(self.open_inode(&mut state, inode))
     }
 
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+    pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut state = self.enter_change()?;
         let inode = state.names.remove(from).ok_or(ErrorKind::NotFound)?;
         state.record(|| format!("renames `{from}` to `{to}`"));
         state.remember_contents(to);
         state.names.insert(to.into(), inode);
-        state.unsynced_names.push((inode, Some(to.into())));
+        state.change_name(inode, Some(to));
         Ok(())
     }
 
-    fn remove(&self, name: &str) -> io::Result<()> {
+    pub fn remove(&self, name: &str) -> io::Result<()> {
         let mut state = self.enter_change()?;
         let inode = state.names.remove(name).ok_or(ErrorKind::NotFound)?;
         state.record(|| format!("removes `{name}`"));
-        state.unsynced_names.push((inode, None));
+        state.change_name(inode, None);
         Ok(())
     }
 
-    fn list(&self) -> io::Result<Vec<String>> {
+    pub fn list(&self) -> io::Result<Vec<String>> {
         // A real directory is not sorted either.
         Ok(self.enter()?.names.keys().rev().cloned().collect())
     }
 
-    fn sync_dir(&self) -> io::Result<()> {
+    /// Returns the number of changes to the directory so far.
+    pub fn changes(&self) -> u64 {
+        self.disk.state().name_changes
+    }
+
+    pub fn sync_dir(&self) -> io::Result<()> {
+        self.sync_dir_upto(u64::MAX)
+    }
+
+    /// Completes a sync that began when the directory had this number of `changes`.
+    pub fn sync_dir_upto(&self, changes: u64) -> io::Result<()> {
         let mut state = self.enter_change()?;
         state.inject(Failure::Sync)?;
         state.record(|| "syncs its directory".to_owned());
+
+        let later = state.name_changes.saturating_sub(changes) as usize;
+        if later > 0 {
+            let covered = state.unsynced_names.len().saturating_sub(later);
+            let covered: Vec<_> = state.unsynced_names.drain(..covered).collect();
+            covered.into_iter().for_each(|change| state.store_name(change));
+            return Ok(());
+        }
+
         state.unsynced_names.clear();
         state.durable_names = state.names.clone();
         state.free_unreachable_files();
         Ok(())
     }
 
-    fn free_bytes(&self) -> io::Result<u64> {
+    pub fn free_bytes(&self) -> io::Result<u64> {
         Ok(self.enter()?.free_bytes())
     }
 
-    fn lock(&self) -> io::Result<FsLock> {
+    pub fn lock(&self) -> io::Result<impl Send + Sync + use<>> {
         let mut state = self.enter()?;
         if state.is_locked {
             return Err(ErrorKind::WouldBlock.into());
         }
 
         state.is_locked = true;
-        Ok(Box::new(Lock(self.clone())))
+        Ok(Lock(self.clone()))
     }
 
-    fn exists(&self) -> io::Result<bool> {
+    pub fn exists(&self) -> io::Result<bool> {
         Ok(!self.enter()?.is_deleted)
     }
 
-    fn random(&self) -> u64 {
+    pub fn random(&self) -> u64 {
         self.disk.state().random.word()
     }
 }
 
-impl FsFile for OpenFile {
-    fn size(&self) -> io::Result<u64> {
+impl OpenFile {
+    pub fn size(&self) -> io::Result<u64> {
         Ok(self.mount.enter()?.file(self.inode).cache.len() as u64)
     }
 
-    fn read_at(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    pub fn read_at(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let mut state = self.mount.enter()?;
         state.inject(Failure::Read)?;
 
@@ -207,7 +226,18 @@ impl FsFile for OpenFile {
         Ok(())
     }
 
-    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    /// Returns the whole contents.
+    pub fn read(&self) -> io::Result<Vec<u8>> {
+        let mut contents = vec![0; self.size()? as usize];
+        self.read_at(0, &mut contents)?;
+        Ok(contents)
+    }
+
+    pub fn append(&self, bytes: &[u8]) -> io::Result<()> {
+        self.write_at(self.size()?, bytes)
+    }
+
+    pub fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let state = &mut *self.mount.enter()?;
         let wanted = offset.saturating_add(bytes.len() as u64);
         let mut result = state.count_change().and_then(|()| state.inject(Failure::Write));
@@ -228,7 +258,7 @@ impl FsFile for OpenFile {
         result
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    pub fn set_len(&self, len: u64) -> io::Result<()> {
         let mut state = self.mount.enter_change()?;
         if len > state.size_max(self.inode) {
             return Err(state.full());
@@ -239,16 +269,30 @@ impl FsFile for OpenFile {
         Ok(())
     }
 
-    fn sync(&self) -> io::Result<()> {
+    /// Returns the number of changes to the file so far.
+    pub fn changes(&self) -> u64 {
+        self.mount.disk.state().files.get(&self.inode).map_or(0, |file| file.changes)
+    }
+
+    pub fn sync(&self) -> io::Result<()> {
+        self.sync_upto(u64::MAX)
+    }
+
+    /// Completes a sync that began when the file had this number of `changes`.
+    pub fn sync_upto(&self, changes: u64) -> io::Result<()> {
         let state = &mut *self.mount.enter_change()?;
         if let Err(error) = state.inject(Failure::Sync) {
-            state.files.entry(self.inode).or_default().fail_sync(&mut state.random);
+            let file = state.files.entry(self.inode).or_default();
+            file.fail_sync(&mut state.random);
+            if state.evicts_dropped_pages {
+                file.evict_clean_pages();
+            }
             return Err(error);
         }
 
         state.record_on("syncs", self.inode);
         state.remember_before_sync(self.inode);
-        state.file(self.inode).sync();
+        state.file(self.inode).sync(changes);
         Ok(())
     }
 }

@@ -14,6 +14,8 @@ pub(super) struct File {
     /// The contents that are certain to survive a power loss.
     pub(super) durable: Vec<u8>,
     unsynced: Vec<Change>,
+    /// The number of changes so far.
+    pub(super) changes: u64,
     /// Whether the cache holds pages that a failed sync marked as clean without writing them.
     pub(super) has_dropped_pages: bool,
     /// The offset of an earlier write, and the bytes that it replaced.
@@ -99,16 +101,23 @@ impl File {
         let start = offset - offset % SECTOR;
         let end = (offset + bytes.len()).next_multiple_of(SECTOR).min(self.cache.len());
         self.unsynced.push(Change::Sectors(start, self.cache[start..end].to_vec()));
+        self.changes += 1;
     }
 
     pub(super) fn set_len(&mut self, len: usize) {
         resize(&mut self.cache, len);
         self.unsynced.push(Change::Resize(len));
+        self.changes += 1;
     }
 
-    pub(super) fn sync(&mut self) {
-        self.unsynced.drain(..).for_each(|change| change.apply(&mut self.durable));
-        resize(&mut self.durable, self.cache.len());
+    /// Makes the first `changes` changes of the file durable.
+    pub(super) fn sync(&mut self, changes: u64) {
+        let later = self.changes.saturating_sub(changes) as usize;
+        let covered = self.unsynced.len().saturating_sub(later);
+        self.unsynced.drain(..covered).for_each(|change| change.apply(&mut self.durable));
+        if later == 0 {
+            resize(&mut self.durable, self.cache.len());
+        }
     }
 
     /// Marks the dirty pages as clean after writing only some of them, as Linux does.

@@ -1,7 +1,7 @@
-//! A simulated file system with files of bytes, on which the runtime's stores run unchanged.
+//! A simulated file system with files of bytes, on which the runtime's stores and users' drivers run.
 //!
-//! It keeps exactly the guarantees that [`Fs`] documents. Reads see the page cache, which survives
-//! a process crash. A power loss keeps an arbitrary part of the changes that were not synced.
+//! Reads see the page cache, which survives a process crash. A power loss keeps an arbitrary part of
+//! the changes that were not synced, but a rename and the write of one sector are atomic.
 
 mod corrupt;
 mod file;
@@ -17,22 +17,20 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use raft_runtime::store::Fs;
-
-pub(crate) use self::corrupt::Corruption;
-use self::{
-    file::{File, Survival},
-    mount::Mount,
+use self::file::{File, Survival};
+pub use self::{
+    corrupt::Corruption,
+    mount::{Mount, OpenFile},
 };
 use crate::random::stream::{Purpose, Stream};
 
 /// The start of the names of an application's databases. They have no checksums, so they are never
 /// corrupted.
-pub(crate) const DATABASE_PREFIX: &str = "database-";
+pub const DATABASE_PREFIX: &str = "database-";
 
 /// The kind of operation that fails with an I/O error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
+pub enum Failure {
     /// A sync of a file or of the directory. A file's dirty pages are then marked as clean.
     Sync,
     /// A write, of which only a prefix is carried out.
@@ -42,7 +40,7 @@ pub(crate) enum Failure {
 
 /// One data directory. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct Disk(Arc<Mutex<State>>);
+pub struct Disk(Arc<Mutex<State>>);
 
 type Inode = u64;
 type Names = BTreeMap<String, Inode>;
@@ -59,6 +57,10 @@ struct State {
     names: Names,
     durable_names: Names,
     unsynced_names: Vec<NameChange>,
+    /// The number of changes to the directory so far.
+    name_changes: u64,
+    /// Whether a failed sync also removes the pages that it has dropped from the cache.
+    evicts_dropped_pages: bool,
     /// The number of crashes so far. A mount works only until the next one.
     crashes: u64,
     is_locked: bool,
@@ -79,13 +81,13 @@ struct State {
     journal: Option<Vec<String>>,
 }
 
-pub(crate) fn choices(word: u64) -> Stream {
+pub fn choices(word: u64) -> Stream {
     Stream::new(word, Purpose::FILES)
 }
 
 impl Disk {
     /// Creates an empty directory, whose random choices derive from `word`.
-    pub(crate) fn new(path: String, word: u64) -> Self {
+    pub fn new(path: String, word: u64) -> Self {
         Self(Arc::new(Mutex::new(State {
             path,
             random: choices(word),
@@ -94,6 +96,8 @@ impl Disk {
             names: Names::new(),
             durable_names: Names::new(),
             unsynced_names: Vec::new(),
+            name_changes: 0,
+            evicts_dropped_pages: false,
             crashes: 0,
             is_locked: false,
             is_deleted: false,
@@ -115,12 +119,17 @@ impl Disk {
     }
 
     /// Returns a process's view of the directory. After a crash, all its operations fail.
-    pub(crate) fn mount(&self) -> Arc<dyn Fs> {
-        Arc::new(Mount::new(self.clone()))
+    pub fn mount(&self) -> Mount {
+        Mount::new(self.clone())
+    }
+
+    /// Makes reads after a failed sync return what the disk really holds.
+    pub fn evict_dropped_pages(&self) {
+        self.state().evicts_dropped_pages = true;
     }
 
     /// Returns an independent copy that no process has mounted.
-    pub(crate) fn fork(&self) -> Self {
+    pub fn fork(&self) -> Self {
         let mut state = self.state().clone();
         state.failure = None;
         state.end_process();
@@ -128,14 +137,14 @@ impl Disk {
     }
 
     /// Returns whether a failed sync has dropped changes of the file `name`, and no write has followed.
-    pub(crate) fn has_dropped_last_write(&self, name: &str) -> bool {
+    pub fn has_dropped_last_write(&self, name: &str) -> bool {
         let state = self.state();
         let file = state.names.get(name).and_then(|inode| state.files.get(inode));
         file.is_some_and(File::has_dropped_last_write)
     }
 
     /// Ends the process. The page cache stays, except that it may evict the pages of a failed sync.
-    pub(crate) fn crash(&self) {
+    pub fn crash(&self) {
         let state = &mut *self.state();
         state.end_process();
         for file in state.files.values_mut().filter(|file| file.has_dropped_pages) {
@@ -147,20 +156,16 @@ impl Disk {
 
     /// Ends the process and loses a random part of what was not synced. Returns whether that
     /// changed any name or contents.
-    pub(crate) fn power_loss(&self, word: u64) -> bool {
+    pub fn power_loss(&self, word: u64) -> bool {
         let state = &mut *self.state();
         let random = &mut choices(word);
         state.end_process();
 
         let changes = mem::take(&mut state.unsynced_names);
         let mut survival = Survival::choose(random, changes.len());
-        for (inode, name) in changes {
-            if !survival.keeps_next(random) {
-                continue;
-            }
-            state.durable_names.retain(|_, named| *named != inode);
-            if let Some(name) = name {
-                state.durable_names.insert(name, inode);
+        for change in changes {
+            if survival.keeps_next(random) {
+                state.store_name(change);
             }
         }
 
@@ -174,29 +179,29 @@ impl Disk {
     }
 
     /// Lets `changes` more operations change the disk, and ends the process during the next one.
-    pub(crate) fn crash_after(&self, changes: u32) {
+    pub fn crash_after(&self, changes: u32) {
         self.state().changes_until_crash = Some(changes);
     }
 
     /// Like [`Disk::crash_after`], but starts to count when the next file has been created.
-    pub(crate) fn crash_after_creation(&self, changes: u32) {
+    pub fn crash_after_creation(&self, changes: u32) {
         self.state().changes_after_creation = Some(changes);
     }
 
     /// Cancels a crash that has been arranged and has not struck.
-    pub(crate) fn cancel_crash(&self) {
+    pub fn cancel_crash(&self) {
         let mut state = self.state();
         state.changes_until_crash = None;
         state.changes_after_creation = None;
     }
 
     /// Lets `changes` more operations change the disk, and copies the disk before the next one.
-    pub(crate) fn copy_after(&self, changes: u32) {
+    pub fn copy_after(&self, changes: u32) {
         self.state().changes_until_copy = Some(changes);
     }
 
     /// Returns the copy of [`Disk::copy_after`] without any injected failure, or cancels that copy.
-    pub(crate) fn take_copy(&self) -> Option<Self> {
+    pub fn take_copy(&self) -> Option<Self> {
         let mut state = self.state();
         state.changes_until_copy = None;
         let copy = State { failure: None, capacity: None, ..*state.copy.take()? };
@@ -205,12 +210,12 @@ impl Disk {
 
     /// Returns whether the crash of [`Disk::crash_after`] has struck. The caller must then discard
     /// the process, and call [`Disk::crash`] or [`Disk::power_loss`].
-    pub(crate) fn has_crashed(&self) -> bool {
+    pub fn has_crashed(&self) -> bool {
         self.state().has_crashed
     }
 
     /// Removes the directory and all names in it.
-    pub(crate) fn delete(&self) {
+    pub fn delete(&self) {
         let mut state = self.state();
         state.is_deleted = true;
         state.names.clear();
@@ -218,28 +223,41 @@ impl Disk {
         state.unsynced_names.clear();
     }
 
-    pub(crate) fn is_deleted(&self) -> bool {
+    pub fn is_deleted(&self) -> bool {
         self.state().is_deleted
     }
 
     /// Makes the next operation of this kind fail, or cancels such a failure.
-    pub(crate) fn fail(&self, failure: Option<Failure>) {
+    pub fn fail(&self, failure: Option<Failure>) {
         self.state().failure = failure;
     }
 
     /// Sets the capacity to the used bytes plus `free`. `None` removes the limit.
-    pub(crate) fn set_free_bytes(&self, free: Option<u64>) {
+    pub fn set_free_bytes(&self, free: Option<u64>) {
         let mut state = self.state();
         state.capacity = free.map(|free| free.saturating_add(state.used_bytes()));
     }
 
     /// Returns the number of injected errors since the previous call.
-    pub(crate) fn take_errors(&self) -> u64 {
+    pub fn take_errors(&self) -> u64 {
         mem::take(&mut self.state().errors)
     }
 }
 
 impl State {
+    fn change_name(&mut self, inode: Inode, name: Option<&str>) {
+        self.unsynced_names.push((inode, name.map(str::to_owned)));
+        self.name_changes += 1;
+    }
+
+    /// Makes a change to the directory durable.
+    fn store_name(&mut self, (inode, name): NameChange) {
+        self.durable_names.retain(|_, named| *named != inode);
+        if let Some(name) = name {
+            self.durable_names.insert(name, inode);
+        }
+    }
+
     fn end_process(&mut self) {
         self.crashes += 1;
         self.is_locked = false;

@@ -4,12 +4,12 @@ use super::{Disk, Inode, State};
 
 impl Disk {
     /// Returns the file operations since the last call, and makes the disk record further ones.
-    pub(crate) fn take_journal(&self) -> Vec<String> {
+    pub fn take_journal(&self) -> Vec<String> {
         self.state().journal.replace(Vec::new()).unwrap_or_default()
     }
 
     /// Lists the changes that a power loss may undo, or returns `None` if everything is synced.
-    pub(crate) fn unsynced(&self) -> Option<String> {
+    pub fn unsynced(&self) -> Option<String> {
         let state = self.state();
         let names = &state.names;
         let durable = &state.durable_names;

@@ -1,0 +1,79 @@
+//! Runs a user's driver of `raft-core`, with its store, codec and state machine.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `host`, `file`, `request`, `model` | the interface to the user's code |
+//! | `process`, `state`, `tap` | one running driver: its tasks, its inputs and outputs, and its node |
+//! | `judge` | the oracles for the driver's part of the contract, and for its replies |
+//! | `world` | the execution of a schedule |
+
+mod file;
+mod host;
+mod judge;
+mod model;
+mod process;
+mod request;
+mod state;
+mod tap;
+mod world;
+
+pub use self::{
+    file::File,
+    host::Host,
+    model::Model,
+    process::MainTask,
+    request::{Reply, Request},
+    world::run,
+};
+
+/// Something that a test does to a driver, unless the driver does not support it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Activity {
+    /// Clients send [`Request::Read`].
+    Reads,
+    /// The simulator sends [`Request::Inspect`].
+    Inspections,
+    /// The node takes a snapshot every few entries, and compacts its log.
+    Snapshots,
+    /// An operator sends [`Request::Change`]. Without them, no disk is wiped either.
+    MembershipChanges,
+    /// A member loses its disk. The operator removes it, and adds it again with an empty disk.
+    WipedDisks,
+    /// File operations fail.
+    DiskErrors,
+}
+
+impl Activity {
+    /// Returns whether a test without the `excluded` activities has this one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn remains(self, excluded: &[Self]) -> bool {
+        let lacks_changes = self == Self::WipedDisks && excluded.contains(&Self::MembershipChanges);
+        !lacks_changes && !excluded.contains(&self)
+    }
+
+    /// Returns the kind of fault that causes this activity, if there is one.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn axis(self) -> Option<crate::schedule::plan::AxisId> {
+        use crate::schedule::plan::AxisId;
+        match self {
+            Self::Reads | Self::Inspections => None,
+            Self::Snapshots => Some(AxisId::Snapshots),
+            Self::MembershipChanges => Some(AxisId::Membership),
+            Self::WipedDisks => Some(AxisId::Replace),
+            Self::DiskErrors => Some(AxisId::StorePressure),
+        }
+    }
+
+    #[doc(hidden)]
+    pub const ALL: [Self; 6] = [
+        Self::Reads,
+        Self::Inspections,
+        Self::Snapshots,
+        Self::MembershipChanges,
+        Self::WipedDisks,
+        Self::DiskErrors,
+    ];
+}

@@ -1,0 +1,191 @@
+//! The operator, who changes the members and replaces wiped disks by the manual's procedures.
+
+use std::collections::BTreeSet;
+
+use raft_core::{ConfigAction, ConfigChange, LogIndex, NodeId, Role, driver::NodeState};
+
+use super::{World, server_of};
+use crate::{
+    embed::{Activity, Request},
+    explain::evidence::plain,
+    oracle::{Observation, coverage::Point},
+    schedule::Operation,
+};
+
+/// The number of voters below which the operator takes no vote away.
+const VOTERS_MIN: usize = 3;
+
+#[derive(Default)]
+pub(super) struct Operator {
+    /// The server whose disk has been wiped, until it is a voter again.
+    wiped: Option<usize>,
+    /// The nodes that the operator has asked to leave. Their drivers may exit, so they never return.
+    leaving: BTreeSet<NodeId>,
+    /// The index of the newest configuration that a node has applied.
+    configuration: LogIndex,
+}
+
+impl Operator {
+    /// Returns the server that is being replaced, if there is one.
+    pub(super) const fn replacing(&self) -> Option<usize> {
+        self.wiped
+    }
+
+    /// Returns whether the configuration at `index` is applied for the first time.
+    pub(super) fn is_new(&mut self, index: LogIndex) -> bool {
+        let is_new = index > self.configuration;
+        self.configuration = self.configuration.max(index);
+        is_new
+    }
+}
+
+impl World<'_> {
+    /// Returns the running leader of the highest term.
+    pub(super) fn leader(&self) -> Option<usize> {
+        let nodes = self.servers.iter().filter_map(|server| server.node());
+        let leaders = nodes.filter(|node| node.role == Role::Leader && node.halted.is_none());
+        leaders.max_by_key(|node| node.term).map(|node| server_of(node.id.0))
+    }
+
+    /// Returns the leader, if its configuration is committed and no change is in progress.
+    pub(super) fn settled_leader(&self) -> Option<&NodeState> {
+        let replica = self.servers[self.leader()?].replica.as_ref()?;
+        let node = &replica.state;
+        let is_settled = replica.term_at(node.commit) == Some(node.term)
+            && node.commit >= node.configuration_index
+            && !node.configuration.is_joint()
+            && node.operations == 0
+            && !self.ledger.is_changing_members();
+        is_settled.then_some(node)
+    }
+
+    /// Asks server `index` for the membership change `what`. Returns whether that is possible.
+    pub(super) fn operate(&mut self, index: usize, what: &Operation) -> bool {
+        let is_allowed = self.has(Activity::MembershipChanges) && self.operator.wiped.is_none();
+        let action = self.servers[index].node().and_then(|node| self.action_of(what, node));
+        let Some(action) = action.filter(|_| is_allowed) else { return false };
+
+        match &action {
+            ConfigAction::Remove { node } => _ = self.operator.leaving.insert(*node),
+            ConfigAction::ReplaceVoters { voters, .. } => {
+                let all = self.servers.iter().filter_map(|server| server.node());
+                let old: Vec<_> =
+                    all.flat_map(|node| node.configuration.voters().to_vec()).collect();
+                self.operator.leaving.extend(old.into_iter().filter(|id| !voters.contains(id)));
+            }
+            _ => {}
+        }
+        self.request_change(index, action);
+        true
+    }
+
+    fn action_of(&self, what: &Operation, asked: &NodeState) -> Option<ConfigAction> {
+        let disk_of = |member: u64| {
+            let server = self.servers.get(server_of(member))?;
+            let stays = !self.operator.leaving.contains(&server.id);
+            server.incarnation().filter(|_| stays).map(|incarnation| (server.id, incarnation))
+        };
+        let can_spare = |member: u64| {
+            let configuration = &asked.configuration;
+            configuration.is_member(NodeId(member)) && configuration.voters().len() >= VOTERS_MIN
+        };
+
+        Some(match *what {
+            Operation::AddVoter { member, witness: false, .. } => {
+                let (node, incarnation) = disk_of(member)?;
+                ConfigAction::AddVoter { node, incarnation, witness: false }
+            }
+            Operation::AddLearner { member, witness: false } => {
+                let (node, incarnation) = disk_of(member)?;
+                ConfigAction::AddLearner { node, incarnation, witness: false }
+            }
+            Operation::Promote { member } => {
+                ConfigAction::Promote { node: disk_of(member)?.0, if_ready: true }
+            }
+            Operation::Demote { member } if can_spare(member) => {
+                ConfigAction::Demote { node: NodeId(member) }
+            }
+            Operation::Remove { member } if can_spare(member) => {
+                ConfigAction::Remove { node: NodeId(member) }
+            }
+            Operation::ReplaceVoters { ref voters, explicit_leave: false } => {
+                let voters = voters.iter().map(|member| Some(disk_of(*member)?.0));
+                let voters = voters.collect::<Option<Vec<_>>>()?;
+                voters.iter().all(|id| asked.configuration.is_member(*id)).then_some(())?;
+                ConfigAction::ReplaceVoters { voters, explicit_leave: false }
+            }
+            _ => return None,
+        })
+    }
+
+    fn request_change(&mut self, index: usize, action: ConfigAction) {
+        let id = self.ledger.begin_change(self.servers[index].id);
+        self.note_request(index, id, || format!("the operator asks to {}", plain::words(&action)));
+
+        let change = ConfigChange { expect: None, action, force: false };
+        self.submit(index, id, |reply| Request::Change { change, reply });
+    }
+
+    /// Returns whether the group is certain to survive the loss of the disk of `node`.
+    fn can_lose(&self, node: NodeId) -> bool {
+        let Some(leader) = self.settled_leader() else { return false };
+        let voters = leader.configuration.voters();
+        let is_ready = |voter: &NodeId| {
+            self.servers[server_of(voter.0)].replica.as_ref().is_some_and(|replica| {
+                let state = &replica.state;
+                state.can_vote
+                    && state.term == leader.term
+                    && state.configuration_index == leader.configuration_index
+                    && state.durable >= leader.configuration_index
+            })
+        };
+        voters.len() >= VOTERS_MIN && voters.contains(&node) && voters.iter().all(is_ready)
+    }
+
+    /// Wipes the disk of server `index`, and keeps the server down until it has been removed.
+    pub(super) fn wipe(&mut self, index: usize, word: u64) -> bool {
+        let node = self.servers[index].id;
+        if !self.has(Activity::WipedDisks) || self.operator.wiped.is_some() || !self.can_lose(node)
+        {
+            return false;
+        }
+
+        self.crash(index, true, 0);
+        self.servers[index].wipe(word);
+        self.servers[index].is_held = true;
+        self.operator.wiped = Some(index);
+        self.watch.see(Observation::DiskLost { node });
+        self.note(|| format!("{node} has lost its data"));
+        true
+    }
+
+    /// Takes the next step in the replacement of a wiped disk: removal, restart or addition.
+    pub(super) fn replace_wiped_member(&mut self) {
+        let (Some(index), Some(leader)) = (self.operator.wiped, self.settled_leader()) else {
+            return;
+        };
+        let server = &self.servers[index];
+        let (node, asked) = (server.id, server_of(leader.id.0));
+        let (is_member, is_voter) = {
+            let configuration = &leader.configuration;
+            (configuration.is_member(node), configuration.is_voter(node))
+        };
+
+        match (server.is_held, server.incarnation()) {
+            (true, _) if is_member => self.request_change(asked, ConfigAction::Remove { node }),
+            (true, _) => {
+                self.servers[index].is_held = false;
+                self.start(index);
+            }
+            (false, None) => {}
+            (false, _) if is_voter => {
+                self.operator.wiped = None;
+                self.count(Point::DiskReplaced);
+            }
+            (false, Some(incarnation)) => {
+                let action = ConfigAction::AddVoter { node, incarnation, witness: false };
+                self.request_change(asked, action);
+            }
+        }
+    }
+}
