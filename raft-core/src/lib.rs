@@ -114,6 +114,8 @@
 )]
 
 extern crate alloc;
+#[cfg(feature = "tap")]
+extern crate std;
 
 /// Runs the migration from raft-rs as a test.
 #[cfg(doctest)]
@@ -179,6 +181,9 @@ pub use message::{
     TransferRefusal, TransferRefused, VoteReply,
 };
 pub use node::Node;
+#[cfg(feature = "tap")]
+#[doc(hidden)]
+pub use node::tap;
 pub use note::Note;
 pub use options::{Options, OptionsError};
 pub use output::{Apply, ConfigChanged, Outcome, Output, Persist, ReadEntries, SendSnapshot};

@@ -52,6 +52,8 @@ impl MessageKind {
     pub const CHUNK: Self = Self(17);
     /// The disks to which the sender has bound the incarnations of its peers.
     pub const DISKS: Self = Self(18);
+    /// The bytes that a user's driver sends, which may hold any messages.
+    pub const FRAME: Self = Self(19);
 
     /// Returns a human-readable name, or `other` for an unknown kind.
     #[must_use]
@@ -75,6 +77,7 @@ impl MessageKind {
             Self::CALL => "call",
             Self::CHUNK => "chunk",
             Self::DISKS => "disks",
+            Self::FRAME => "frame",
             _ => "other",
         }
     }
