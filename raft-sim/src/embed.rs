@@ -76,7 +76,7 @@ impl DriverTest {
         name: &'static str,
         execute: impl Fn(&[Activity], &Schedule, &RunOptions) -> RunOutcome + Send + Sync + 'static,
     ) -> Self {
-        Self { name, execute: Box::new(execute), excluded: Vec::new(), seeds: 0..200 }
+        Self { name, execute: Box::new(execute), excluded: Vec::new(), seeds: 0..300 }
     }
 
     /// Leaves out an `activity` that the driver does not support.
@@ -86,7 +86,7 @@ impl DriverTest {
         self
     }
 
-    /// Sets the seeds, each of which is one run. The default is `0..200`.
+    /// Sets the seeds, each of which is one run. The default is `0..300`.
     #[must_use]
     pub fn seeds(self, seeds: Range<u64>) -> Self {
         Self { seeds, ..self }
@@ -253,13 +253,15 @@ impl fmt::Display for Exercised {
 pub struct Failure {
     rule: Option<Rule>,
     reason: String,
-    /// The seed, the explanation and the way to reproduce the failure, if a run has failed.
+    /// The seed and the explanation, if a run has failed.
     details: String,
+    /// The way to reproduce that run.
+    next_step: String,
 }
 
 impl Failure {
     const fn plain(reason: String) -> Self {
-        Self { rule: None, reason, details: String::new() }
+        Self { rule: None, reason, details: String::new(), next_step: String::new() }
     }
 
     fn of(system: &System, found: &Found) -> Self {
@@ -279,8 +281,8 @@ impl Failure {
             )
         });
         let name = system.name;
-        let details = format!("{name} failed with seed {seed}: {}\n\n{next_step}", text.trim_end());
-        Self { rule, reason, details }
+        let details = format!("{name} failed with seed {seed}: {}", text.trim_end());
+        Self { rule, reason, details, next_step }
     }
 
     /// Returns the rule that the driver has broken. Returns `None` for a panic, a hang, a driver that
@@ -316,7 +318,8 @@ const NONDETERMINISM: &str = "the driver is not deterministic, so its failures c
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(lines::wrapped(&self.reason, lines::WIDTH).trim_end())?;
-        if self.details.is_empty() { Ok(()) } else { write!(f, "\n\n{}", self.details) }
+        let mut parts = [&self.details, &self.next_step].into_iter().filter(|it| !it.is_empty());
+        parts.try_for_each(|part| write!(f, "\n\n{part}"))
     }
 }
 

@@ -32,14 +32,7 @@ pub enum Promise {
     ArrivesSometimes,
     /// Driver: a write that was reported to the node as persisted survives a crash.
     ReportedIsDurable,
-    /// Driver: an entry that was reported to the node as applied has been executed by the state
-    /// machine.
-    ReportedIsExecuted,
-    /// Driver: commands are applied in log order.
-    AppliedInOrder,
-    /// Driver: no command is applied twice, even across restarts.
-    AppliedOnce,
-    /// Driver: all replicas apply the same sequence of commands.
+    /// Driver: all replicas apply each committed command once, in log order, before they report it.
     SameHistory,
     /// Driver: without faults, the group elects a leader and applies new commands on all nodes.
     GoesOn,
@@ -66,7 +59,7 @@ struct Texts {
 impl Promise {
     /// All guarantees except the four that apply only to the transports and the on-disk state
     /// machines of `raft-runtime`.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 15] = [
         Self::SyncedIsKept,
         Self::NewestHardState,
         Self::CutStaysCut,
@@ -79,9 +72,6 @@ impl Promise {
         Self::RightReceiver,
         Self::ArrivesSometimes,
         Self::ReportedIsDurable,
-        Self::ReportedIsExecuted,
-        Self::AppliedInOrder,
-        Self::AppliedOnce,
         Self::SameHistory,
         Self::GoesOn,
         Self::Works,
@@ -168,24 +158,9 @@ impl Promise {
                 "a driver must report a write as persisted only after it is durable",
                 "a node can forget a vote or an acknowledgement, so committed writes can be lost",
             ),
-            Self::ReportedIsExecuted => (
-                "reported-is-executed",
-                "a driver must report a command as applied only after executing it",
-                "a read can miss a write that was already acknowledged",
-            ),
-            Self::AppliedInOrder => (
-                "applied-in-order",
-                "the state machine must apply commands in the order that the node emits them",
-                "replicas diverge",
-            ),
-            Self::AppliedOnce => (
-                "applied-once",
-                "the state machine must apply each command once, even across restarts",
-                "a command takes effect twice, so replicas diverge",
-            ),
             Self::SameHistory => (
                 "same-history",
-                "all replicas must apply the same commands across restarts and leader changes",
+                "every replica must apply each committed command once, in order, before it reports that",
                 "clients observe conflicting histories",
             ),
             Self::GoesOn => (
@@ -258,19 +233,31 @@ pub struct Broken {
     pub promise: Promise,
     /// A description of the observed behaviour.
     pub seen: String,
-    /// The steps that reproduce the violation, each as a Rust expression.
+    /// The steps that reproduce the violation, each as a Rust expression. A driver test has none.
     pub steps: Vec<String>,
+    pub(super) reproduction: Reproduction,
+}
+
+/// What a report shows after the violation.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) enum Reproduction {
     /// The name of the module whose `play` function replays the steps.
-    pub(super) play: &'static str,
+    Play(&'static str),
+    /// The explanation of a simulated run.
+    Run(String),
 }
 
 impl fmt::Display for Broken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { promise, seen, steps, play } = self;
+        let Self { promise, seen, steps, reproduction } = self;
         writeln!(f, "violated rule `{promise}`: {}.", promise.says())?;
         writeln!(f, "  observed:    {seen}")?;
         writeln!(f, "  consequence: {}", promise.or_else())?;
 
+        let play = match reproduction {
+            Reproduction::Play(play) => play,
+            Reproduction::Run(explanation) => return writeln!(f, "\n{explanation}"),
+        };
         writeln!(
             f,
             "To reproduce, paste this into a test (`open` is the function you gave the kit):\n"

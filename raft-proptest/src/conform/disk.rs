@@ -13,6 +13,7 @@ use std::{
 };
 
 use proptest::prelude::*;
+use raft_sim::embed::fs::Mount;
 use tempfile::TempDir;
 
 const SECTOR: usize = 512;
@@ -42,7 +43,11 @@ pub(super) const KEEP_UNSYNCED: u64 = 1;
 /// # Ok::<(), std::io::Error>(())
 /// ```
 #[derive(Clone, Debug, Default)]
-pub struct Disk(Arc<Mutex<Directory>>);
+pub struct Disk {
+    directory: Arc<Mutex<Directory>>,
+    /// The simulator's directory, which holds the files in a test of a driver.
+    simulated: Option<Mount>,
+}
 
 /// The entries of a directory: each name with its index in [`Directory::files`].
 type Names = BTreeMap<String, usize>;
@@ -168,13 +173,22 @@ impl Disk {
         Ok(directory.dir.as_ref().map(|dir| dir.path().to_owned()).unwrap_or_default())
     }
 
+    /// Returns a disk with the same [real directory](Disk::dir), whose files are in `simulated`.
+    pub(super) fn on(&self, simulated: Mount) -> Self {
+        Self { directory: self.directory.clone(), simulated: Some(simulated) }
+    }
+
     fn lock(&self) -> MutexGuard<'_, Directory> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.directory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Counts one operation towards a scheduled power failure and locks the directory. Fails if the
     /// power is off.
     fn begin(&self) -> Result<MutexGuard<'_, Directory>> {
+        if self.simulated.is_some() {
+            return Err(Error::other("a driver under test must use the methods of `Disk` itself"));
+        }
+
         let mut directory = self.lock();
         if directory.operations_left == Some(0) {
             directory.has_lost_power = true;
@@ -190,6 +204,10 @@ impl Disk {
     /// # Errors
     /// Fails during a simulated power failure.
     pub fn read(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        if let Some(simulated) = &self.simulated {
+            return unless_missing(simulated.open(name))?.map(|file| file.read()).transpose();
+        }
+
         let directory = self.begin()?;
         Ok(directory.names.get(name).map(|at| directory.files[*at].contents.clone()))
     }
@@ -199,6 +217,10 @@ impl Disk {
     /// # Errors
     /// Fails during a simulated power failure.
     pub fn names(&self) -> Result<Vec<String>> {
+        if let Some(simulated) = &self.simulated {
+            return Ok(BTreeSet::from_iter(simulated.list()?).into_iter().collect());
+        }
+
         Ok(self.begin()?.names.keys().cloned().collect())
     }
 
@@ -207,6 +229,10 @@ impl Disk {
     /// # Errors
     /// Fails during a simulated power failure.
     pub fn create(&self, name: &str) -> Result<()> {
+        if let Some(simulated) = &self.simulated {
+            return simulated.create(name)?.set_len(0);
+        }
+
         self.begin()?.file(name).resize(0);
         Ok(())
     }
@@ -216,6 +242,10 @@ impl Disk {
     /// # Errors
     /// Fails during a simulated power failure.
     pub fn append(&self, name: &str, bytes: &[u8]) -> Result<()> {
+        if let Some(simulated) = &self.simulated {
+            return simulated.create(name)?.append(bytes);
+        }
+
         let mut directory = self.begin()?;
         let file = directory.file(name);
         file.write_at(file.contents.len(), bytes);
@@ -228,6 +258,10 @@ impl Disk {
     /// # Errors
     /// Fails during a simulated power failure.
     pub fn write_at(&self, name: &str, offset: usize, bytes: &[u8]) -> Result<()> {
+        if let Some(simulated) = &self.simulated {
+            return simulated.create(name)?.write_at(offset as u64, bytes);
+        }
+
         self.begin()?.file(name).write_at(offset, bytes);
         Ok(())
     }
@@ -238,6 +272,10 @@ impl Disk {
     /// # Errors
     /// Fails if the file does not exist, or if the disk has lost power.
     pub fn sync(&self, name: &str) -> Result<()> {
+        if let Some(simulated) = &self.simulated {
+            return simulated.open(name)?.sync();
+        }
+
         let mut directory = self.begin()?;
         let at = directory.find(name)?;
         directory.files[at].sync();
@@ -249,6 +287,10 @@ impl Disk {
     /// # Errors
     /// Fails during a simulated power failure.
     pub fn sync_names(&self) -> Result<()> {
+        if let Some(simulated) = &self.simulated {
+            return simulated.sync_dir();
+        }
+
         let mut directory = self.begin()?;
         directory.history = vec![directory.names.clone()];
         Ok(())
@@ -259,6 +301,10 @@ impl Disk {
     /// # Errors
     /// Fails if the file does not exist, or if the disk has lost power.
     pub fn rename(&self, from: &str, to: &str) -> Result<()> {
+        if let Some(simulated) = &self.simulated {
+            return simulated.rename(from, to);
+        }
+
         let mut directory = self.begin()?;
         let at = directory.find(from)?;
         directory.change_names(|names| {
@@ -273,6 +319,10 @@ impl Disk {
     /// # Errors
     /// Fails during a simulated power failure.
     pub fn remove(&self, name: &str) -> Result<()> {
+        if let Some(simulated) = &self.simulated {
+            return unless_missing(simulated.remove(name)).map(drop);
+        }
+
         self.begin()?.change_names(|names| _ = names.remove(name));
         Ok(())
     }
@@ -316,14 +366,16 @@ impl Disk {
         self.lock().operations_left = Some(after);
     }
 
-    /// Returns whether a power failure is scheduled or in progress.
-    pub(super) fn is_power_failure_scheduled(&self) -> bool {
-        self.lock().operations_left.is_some()
-    }
-
     /// Returns whether an operation has failed because the power is off.
     pub(super) fn has_lost_power(&self) -> bool {
         self.lock().has_lost_power
+    }
+}
+
+fn unless_missing<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
     }
 }
 

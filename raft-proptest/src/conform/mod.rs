@@ -48,7 +48,7 @@ use proptest::{
 };
 
 pub use broken::{Broken, Promise, Verdict};
-use broken::{Checked, Violation};
+use broken::{Checked, Reproduction, Violation};
 pub use disk::Disk;
 pub use journal::JournalFile;
 
@@ -69,11 +69,13 @@ pub type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 pub struct Kit {
     cases: u32,
     seed: u64,
+    /// One bit for each activity that a driver test leaves out.
+    excluded: u8,
 }
 
 impl Default for Kit {
     fn default() -> Self {
-        Self { cases: 256, seed: 20_140_801 }
+        Self { cases: 256, seed: 20_140_801, excluded: 0 }
     }
 }
 
@@ -145,7 +147,8 @@ fn once<S: fmt::Debug>(play: &'static str, steps: &[S], test: &dyn Fn(&[S]) -> C
 
 fn report<S: fmt::Debug>(play: &'static str, violation: Violation, steps: &[S]) -> Broken {
     let Violation { promise, seen } = violation;
-    Broken { promise, seen, steps: steps.iter().map(|step| format!("{step:?}")).collect(), play }
+    let steps = steps.iter().map(|step| format!("{step:?}")).collect();
+    Broken { promise, seen, steps, reproduction: Reproduction::Play(play) }
 }
 
 /// Runs `test` and converts a panic into a violation.

@@ -1,21 +1,33 @@
 //! Conformance tests for a driver, the loop that feeds inputs to a node and executes its outputs.
 //!
-//! The kit runs three instances of the driver on a simulated network, with message loss, partitions
-//! and crashes.
+//! The kit runs three instances of the driver under the simulator, with message loss, partitions,
+//! crashes, disk errors, snapshots, reads and membership changes. To test the replies to clients as
+//! well, use `raft_sim::embed`. `docs/embed/testing.md` describes both.
 
-mod world;
+mod process;
 
-use proptest::prelude::*;
+use core::{cell::RefCell, marker::PhantomData};
+use std::collections::BTreeMap;
+
+use proptest::test_runner::RngSeed;
 use raft_core::{
     Configuration, Envelope, HardState, Input, Instant, Node, NodeId, ReceivedSnapshot,
 };
+pub use raft_sim::embed::Activity;
+use raft_sim::{
+    embed::{BorrowedTest, Failure, Host, MainTask},
+    oracle::{Defect, Rule},
+    schedule::plan::Plan,
+};
 
-use super::{Checked, Disk, Kit, Result, Verdict, disk::unsynced_write_survival, once};
+use self::process::{Process, Text};
+use super::{Broken, Disk, Kit, Promise, Result, Verdict, broken::Reproduction};
 use crate::strategy::ids::{blank, voters};
-use world::World;
 
-/// The maximum number of steps in one test case.
-const STEPS_MAX: usize = 40;
+/// A simulated run has as many operations and faults as several cases of the other tests.
+const CASES_PER_RUN: u32 = 4;
+/// The number of runs below which some activity may not occur by chance.
+const RUNS_MIN: u32 = 32;
 
 /// A driver under test, together with its node and its state machine. One value represents one
 /// process lifetime, from start to crash.
@@ -72,7 +84,7 @@ pub trait Driver {
         Ok(())
     }
 
-    /// Called on a simulated power failure, just before the driver is dropped. See
+    /// Called when the process ends, just before the driver is dropped. See
     /// [`Store::crash`](super::store::Store::crash).
     fn crash(&mut self) {}
 }
@@ -103,90 +115,84 @@ pub fn new_disk(id: NodeId) -> (HardState, Configuration) {
     (hard, voters(3))
 }
 
-/// One step of a driver test. Any sequence of steps is valid. The first step runs after a leader
-/// has been elected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
-    /// Proposes a new command to the current leader, if there is one.
-    Propose,
-    /// Runs the given number of events. Each event delivers the next message or, if none is in
-    /// flight, advances time to the next deadline.
-    Run(u8),
-    /// Drops the given number of messages from the front of the network queue.
-    Lose(u8),
-    /// Moves the next message to the end of the network queue.
-    Late,
-    /// Duplicates the next message.
-    Double,
-    /// Partitions the node with the given id from all other nodes, in both directions.
-    Cut(u64),
-    /// Ends all partitions.
-    Heal,
-    /// `Crash(node, after, luck)` cuts the power of `node` after `after` more disk operations, and
-    /// then restarts the node. `luck` selects which unsynced changes survive, as in
-    /// [`Disk::crash`].
-    Crash(u64, u8, u64),
-    /// `CrashTwice(node, after, luck)` cuts the power of `node` immediately, and again after
-    /// `after` more disk operations. The second crash usually interrupts recovery.
-    CrashTwice(u64, u8, u64),
-}
-
-fn step() -> impl Strategy<Value = Step> {
-    let after = prop_oneof![2 => Just(0_u8), 1 => 1..16_u8];
-    prop_oneof![
-        8 => Just(Step::Propose),
-        8 => (1..30_u8).prop_map(Step::Run),
-        1 => (1..5_u8).prop_map(Step::Lose),
-        1 => Just(Step::Late),
-        1 => Just(Step::Double),
-        1 => (1..4_u64).prop_map(Step::Cut),
-        2 => Just(Step::Heal),
-        3 => (1..4_u64, after, unsynced_write_survival())
-            .prop_map(|(id, after, survival)| Step::Crash(id, after, survival)),
-        1 => (1..4_u64, 1..16_u8, unsynced_write_survival())
-            .prop_map(|(id, after, survival)| Step::CrashTwice(id, after, survival)),
-    ]
-}
-
-/// A function that starts the driver of a node from its disk.
-type Open<'a> = &'a dyn Fn(NodeId, Disk, Instant) -> Result<Box<dyn Driver>>;
-
 impl Kit {
-    /// Tests a driver with random sequences of steps. `open` is called at every start of one of the
-    /// nodes 1 to 3. At the first start the disk is empty, and `open` must initialise it with
-    /// [`new_disk`].
+    /// Makes [`Kit::driver`] leave out an `activity` that the driver does not support, such as
+    /// [`Activity::Snapshots`].
+    #[must_use]
+    pub const fn without(self, activity: Activity) -> Self {
+        Self { excluded: self.excluded | (1 << activity as u8), ..self }
+    }
+
+    /// Tests a driver in simulated runs, one for every four cases and at least 32. `open` is called at
+    /// every start of one of the nodes 1 to 3. At the first start the disk is empty, and `open` must
+    /// initialise it with [`new_disk`].
     ///
     /// # Errors
-    /// Returns [`Broken`](super::Broken) if the driver violates a guarantee.
+    /// Returns [`Broken`] if the driver violates a guarantee.
     pub fn driver<D: Driver + 'static>(
         self,
         open: impl Fn(NodeId, Disk, Instant) -> Result<D>,
     ) -> Verdict {
-        let open: Open<'_> = &|id, disk, now| boxed(open(id, disk, now));
-        self.search("driver", step(), STEPS_MAX, &|steps| run(open, steps))
+        let disks = RefCell::new(BTreeMap::<NodeId, Disk>::new());
+        let letters = RefCell::new(Vec::new());
+        let run = async |host: Host| {
+            let disk = disks.borrow_mut().entry(host.id()).or_default().on(host.mount().clone());
+            let driver = open(host.id(), disk, host.now())?;
+            Process::new(host, Box::new(driver), &letters).run().await
+        };
+        let run = &run;
+        let start = move |host| -> MainTask<'_> {
+            Box::pin(async move { run(host).await.map_err(|error| error.to_string()) })
+        };
+
+        // `new_disk` gives every disk the same incarnation.
+        let left_out = self.without(Activity::WipedDisks).excluded;
+        let mut excluded = Activity::ALL.to_vec();
+        excluded.retain(|activity| left_out & (1 << *activity as u8) != 0);
+
+        let test = BorrowedTest {
+            name: "driver",
+            model: PhantomData::<Text>,
+            driver: &start,
+            reset: &|| drop((disks.take(), letters.take())),
+            excluded: &excluded,
+            // A `Letter` has no receipt from which a driver could learn the end of a transfer.
+            ignored: &[Rule::SnapshotSupply],
+        };
+
+        let config = self.config();
+        let first = if let RngSeed::Fixed(seed) = config.rng_seed { seed } else { self.seed };
+        let runs = (config.cases / CASES_PER_RUN).max(RUNS_MIN);
+        let first = first.min(u64::MAX - u64::from(runs));
+        test.run(first..first + u64::from(runs), three_nodes).map_err(|failure| broken(&failure))
     }
 }
 
-fn boxed<D: Driver + 'static>(driver: Result<D>) -> Result<Box<dyn Driver>> {
-    driver.map(|driver| Box::new(driver) as Box<dyn Driver>)
+/// Fits a plan to [`new_disk`]. No node joins then, so only a short log makes members need snapshots.
+fn three_nodes(plan: &mut Plan) {
+    (plan.voters, plan.operate.spares) = (3, 0);
+    plan.snapshots.every_entries = plan.snapshots.every_entries.min(6);
+    plan.snapshots.keep_entries = plan.snapshots.keep_entries.min(3);
 }
 
-/// Runs exactly `steps` against a driver, for example to reproduce a failure that [`Kit::driver`]
-/// reported.
-///
-/// # Errors
-/// Returns [`Broken`](super::Broken) if the driver violates a guarantee.
-pub fn play<D: Driver + 'static>(
-    open: impl Fn(NodeId, Disk, Instant) -> Result<D>,
-    steps: &[Step],
-) -> Verdict {
-    once("driver", steps, &|steps| run(&|id, disk, now| boxed(open(id, disk, now)), steps))
-}
+fn broken(failure: &Failure) -> Broken {
+    let promise = match (failure.defect(), failure.rule().map(Rule::group)) {
+        (Some(Defect::RecoveryFails), _) => Promise::OpensAgain,
+        (Some(Defect::EntriesAltered | Defect::BootDiffers), _) => Promise::AsWritten,
+        (Some(Defect::WriteTorn), _) => Promise::WritesInOrder,
+        (Some(Defect::ReportedWriteLost | Defect::ReportedSnapshotLost), _) => {
+            Promise::ReportedIsDurable
+        }
+        (Some(Defect::MessageAltered), _) => Promise::Unaltered,
+        (Some(Defect::MessagesWithheld | Defect::OutputIgnored), _)
+        | (_, Some(Rule::Live | Rule::Converges)) => Promise::GoesOn,
+        (_, Some(Rule::SnapshotAgrees)) => Promise::SnapshotIsReplay,
+        (_, Some(Rule::ApplyOnceInOrder | Rule::Linearizable | Rule::NothingLost)) => {
+            Promise::SameHistory
+        }
+        _ => Promise::Works,
+    };
 
-fn run(open: Open<'_>, steps: &[Step]) -> Checked {
-    let mut world = World::start(open)?;
-    for step in steps {
-        world.step(*step)?;
-    }
-    world.heal()
+    let reproduction = Reproduction::Run(failure.details().to_owned());
+    Broken { promise, seen: failure.reason().to_owned(), steps: Vec::new(), reproduction }
 }

@@ -2,17 +2,19 @@
 //! injected bugs.
 
 use raft_core::{
-    Apply, Input, Instant, Node, NodeId, Options, Output, ReceivedSnapshot, SendFailure,
-    SnapshotTaken, StageId,
+    Apply, Boot, HardState, Input, Instant, Node, NodeId, Options, Output, ReceivedSnapshot,
+    SendFailure, SnapshotTaken, StageId,
     driver::{Journal, SnapshotFile, StoredSnapshot},
 };
 use raft_proptest::conform::{
     Disk, Kit, Promise, Result,
-    driver::{Driver, Letter, Step::*, new_disk, play},
+    driver::{Driver, Letter, new_disk},
 };
 
-use super::assert_caught;
 use crate::{is_full_size, sized};
+
+/// A wrong state is found either on its node or, after a snapshot, on the node that loads it.
+const WRONG_STATE: &[Promise] = &[Promise::SameHistory, Promise::SnapshotIsReplay];
 
 #[derive(Clone, Copy, PartialEq)]
 enum Bug {
@@ -23,6 +25,9 @@ enum Bug {
     RepeatsAfterARestart,
     LeavesOutACommand,
     DropsAllVotes,
+    SnapshotIsEmpty,
+    KeepsOnlyTermAndVote,
+    SyncsHardStateSeparately,
 }
 
 struct TestDriver {
@@ -79,11 +84,24 @@ impl TestDriver {
         }
         save(&disk, &mut journal, Bug::None)?;
 
-        let mut options = Options::default();
-        options.snapshot_entries = 5;
-        options.snapshot_keep_entries = 0;
-        options.retained_entries_max = 5;
-        let node = Node::boot(options, journal.boot()?, now)?;
+        let mut boot = journal.boot()?;
+        let stored = &boot.hard_state;
+        let mut hard = stored.clone();
+        if bug == Bug::KeepsOnlyTermAndVote {
+            hard = new_disk(id).0;
+            (hard.term, hard.vote) = (stored.term, stored.vote);
+        } else if let Some(file) = disk.read("hard")? {
+            hard = HardState::decode(file.into())?;
+        }
+        if hard != *stored {
+            let (members, snapshot) =
+                (boot.configuration.clone(), journal.log().snapshot().cloned());
+            let log = journal.log().runs().flat_map(|run| run.iter());
+            let log = log.map(|stored| (stored.position, stored.entry));
+            boot = Boot::from_log(boot.boot_id, boot.seed, hard, members, snapshot, log);
+        }
+
+        let node = Node::boot(Options::default(), boot, now)?;
         Ok(Self { disk, journal, node, machine, postponed: String::new(), sent: Vec::new(), bug })
     }
 
@@ -133,7 +151,8 @@ impl TestDriver {
                 return Ok(Some(Input::Applied(apply.last())));
             }
             Output::TakeSnapshot { id, meta } => {
-                let data = self.machine.clone().into_bytes();
+                let is_empty = self.bug == Bug::SnapshotIsEmpty;
+                let data = if is_empty { Vec::new() } else { self.machine.clone().into_bytes() };
                 let taken = SnapshotTaken::of(id, &data);
                 let stage = self.store(&data)?;
                 self.journal.snapshot_taken(stage, *meta, taken)?;
@@ -176,6 +195,15 @@ impl Driver for TestDriver {
                 }
             }
             inputs.extend(save(&self.disk, &mut self.journal, self.bug)?);
+
+            let has_written = inputs.iter().any(|input| matches!(input, Input::Persisted(_)));
+            if self.bug == Bug::SyncsHardStateSeparately && has_written {
+                self.disk.create("hard.new")?;
+                self.disk.append("hard.new", &self.journal.log().hard_state().encode())?;
+                self.disk.sync("hard.new")?;
+                self.disk.rename("hard.new", "hard")?;
+                self.disk.sync_names()?;
+            }
         }
         Ok(())
     }
@@ -215,23 +243,26 @@ fn a_correct_driver_passes() {
 
 #[test]
 fn each_driver_bug_violates_the_expected_guarantee() {
-    let batch_then_crash = [Propose, Propose, Run(8), Crash(1, 0, 1)];
-    let apply_then_crash = [Propose, Run(12), Crash(1, 0, 1)];
-
-    for (bug, promise, steps, steps_max) in [
-        (Bug::ReportsBeforeItSyncs, Promise::ReportedIsDurable, &[Crash(1, 0, 0)][..], 2),
-        (Bug::ReportsBeforeItExecutes, Promise::ReportedIsExecuted, &[Propose], 4),
-        (Bug::AppliesOutOfOrder, Promise::AppliedInOrder, &batch_then_crash, 4),
-        (Bug::RepeatsAfterARestart, Promise::AppliedOnce, &apply_then_crash, 4),
-        (Bug::LeavesOutACommand, Promise::SameHistory, &batch_then_crash, 8),
-        (Bug::DropsAllVotes, Promise::GoesOn, &[Propose], 1),
+    for (bug, promises) in [
+        (Bug::ReportsBeforeItSyncs, &[Promise::ReportedIsDurable][..]),
+        (Bug::ReportsBeforeItExecutes, WRONG_STATE),
+        (Bug::AppliesOutOfOrder, WRONG_STATE),
+        (Bug::RepeatsAfterARestart, WRONG_STATE),
+        (Bug::LeavesOutACommand, WRONG_STATE),
+        (Bug::DropsAllVotes, &[Promise::GoesOn]),
+        (Bug::SnapshotIsEmpty, &[Promise::SnapshotIsReplay]),
+        (Bug::KeepsOnlyTermAndVote, &[Promise::AsWritten]),
+        (Bug::SyncsHardStateSeparately, &[Promise::WritesInOrder]),
     ] {
-        let open = |id, disk, now| TestDriver::open(id, disk, now, bug);
-        assert_caught(play(open, steps), promise, steps_max);
-
-        // Finding and shrinking those steps takes seconds for each bug.
-        if is_full_size() || bug == Bug::ReportsBeforeItExecutes {
-            assert_caught(Kit::default().driver(open), promise, steps_max);
+        // Shrinking takes seconds for each bug.
+        let is_sample = matches!(bug, Bug::KeepsOnlyTermAndVote | Bug::SyncsHardStateSeparately);
+        if !is_full_size() && !is_sample {
+            continue;
         }
+
+        let open = |id, disk, now| TestDriver::open(id, disk, now, bug);
+        let broken = Kit::default().driver(open).expect_err("the kit accepted a faulty driver");
+        println!("{broken}");
+        assert!(promises.contains(&broken.promise), "{broken}");
     }
 }

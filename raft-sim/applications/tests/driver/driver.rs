@@ -71,6 +71,10 @@ pub(crate) async fn run(host: Host, options: Options, mistake: Mistake) -> Resul
     driver.bootstrap()?;
 
     loop {
+        // A driver that goes back to sleep with work pending.
+        if mistake == Mistake::DoesNotPollAfterRequests && !driver.callers.is_empty() {
+            host.sleep_until(host.now().plus(1_000_000_000)).await;
+        }
         while let Some(output) = driver.node.poll() {
             driver.execute(output).await?;
         }
@@ -140,13 +144,28 @@ impl Driver {
     fn serve(&mut self, request: Request) -> Option<Input> {
         let now = self.host.now();
         let (ticket, caller) = match request {
+            Request::Write { command, reply }
+                if matches!(self.mistake, Mistake::WrapsCommands | Mistake::ProposesTwice) =>
+            {
+                let prefix = if self.mistake == Mistake::WrapsCommands { "0" } else { "" };
+                let _ = self.node.propose(now, [prefix.as_bytes(), &command].concat().into());
+                (self.node.propose(now, command).ok().map(Into::into), (reply, Bytes::new()))
+            }
+            Request::Read { query, reply }
+                if self.mistake == Mistake::FollowerReadsLocally
+                    && self.node.role() != Role::Leader =>
+            {
+                reply.done(self.machine.query(&query));
+                return None;
+            }
             Request::Write { command, reply } => match self.node.propose(now, command.clone()) {
                 Ok(_) if self.mistake == Mistake::SucceedsAtProposal => {
                     reply.done(self.machine.clone().apply(&command));
                     return None;
                 }
                 Ok(_) if self.mistake == Mistake::MatchesRepliesByIndex => {
-                    self.by_index.insert(self.node.last().index, reply).map(Reply::no_effect);
+                    let replaced = self.by_index.insert(self.node.last().index, reply);
+                    replaced.into_iter().for_each(Reply::unknown);
                     return None;
                 }
                 ticket => (ticket.ok().map(driver::AnyTicket::from), (reply, Bytes::new())),
@@ -280,7 +299,9 @@ impl Driver {
         let commands: Vec<_> = self.callers.applied(apply).collect();
         let is_batch = commands.len() > 1;
         for (command, caller) in commands {
-            let result = self.machine.apply(&command.entry.payload);
+            let old = self.machine.query(b"a");
+            let new = self.machine.apply(&command.entry.payload);
+            let result = if self.mistake == Mistake::RepliesWithOldValue { old } else { new };
             if self.mistake == Mistake::AppliesBatchesTwice && is_batch && caller.is_none() {
                 self.machine.apply(&command.entry.payload);
             }
@@ -293,7 +314,9 @@ impl Driver {
 
         let passed = self.by_index.extract_if(..=apply.last(), |_, _| true);
         passed.for_each(|(_, reply)| reply.unknown());
-        self.report(Input::Applied(apply.last()));
+        if self.mistake != Mistake::NeverReportsApplied {
+            self.report(Input::Applied(apply.last()));
+        }
     }
 
     fn take_snapshot(&mut self, id: SnapshotId, mut meta: SnapshotMeta) {

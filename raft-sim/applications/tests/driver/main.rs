@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use raft_core::Options;
 use raft_sim::{
-    embed::{Activity, DriverTest, Host},
+    check,
+    embed::{Activity, DriverTest, Host, Model},
     oracle::Rule,
     outcome::{RunOptions, Verdict},
     schedule::{Schedule, swarm},
@@ -18,67 +19,78 @@ use self::kv::Kv;
 
 type Result<T = ()> = core::result::Result<T, Box<dyn core::error::Error>>;
 
-/// Whether the tests search all seeds, instead of running those that are known to fail.
-const IS_SLOW: bool = cfg!(feature = "slow-tests");
-
+/// Declares each mistake with the rule that it breaks and a part of the message, and a test for it.
 macro_rules! mistakes {
-    ($($name:ident, $seed:literal, $rule:ident, $words:literal;)+) => {
+    ($($name:ident, $rule:ident, $words:literal;)+) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         enum Mistake { None, SnapshotsAlwaysFail, $($name),+ }
 
-        /// Each mistake, a seed that reveals it, the rule that it breaks, and a part of the message.
-        const MISTAKES: &[(Mistake, u64, Rule, &str)] = &[$((Mistake::$name, $seed, Rule::$rule, $words)),+];
+        #[expect(non_snake_case, reason = "each test has the name of its mistake")]
+        mod finds {
+            use super::{Mistake, Rule, assert_found};
+
+            $(#[test]
+            fn $name() {
+                assert_found(Mistake::$name, Rule::$rule, $words);
+            })+
+        }
     };
 }
 
 mistakes! {
-    NeverSyncsLog, 0, DriverStorage, "had not synced data in `log`";
-    ReportsBeforeSync, 0, DriverStorage, "had not synced data in `log`";
-    SyncsDuringAppend, 0, DriverStorage, "had not synced data in `log`";
-    OverlapsAppends, 0, DriverStorage, "";
-    SyncsHardStateSeparately, 0, DriverStorage, "write not atomic";
-    KeepsOnlyTermAndVote, 0, DriverStorage, "boots with a hard state in which";
-    IgnoresTruncation, 0, DriverStorage, "";
-    IgnoresWriteErrors, 0, DriverStorage, "after a disk error";
-    RetriesSync, 0, DriverStorage, "after a disk error";
-    BootsWithoutSync, 0, DriverStorage, "When its node booted before that";
-    RejectsTornTail, 0, DriverStorage, "the log is corrupt";
-    AppendsAfterTornTail, 0, DriverStorage, "";
-    RenamesBeforeSync, 0, DriverStorage, "had not synced data in `log`";
-    RenamesWithoutDirectorySync, 0, DriverStorage, "the directory entry of `log`";
-    KeepsWritingToOldLog, 0, DriverStorage, "";
-    CompactsUpToSnapshot, 0, DriverStorage, "no `CompactTo` covers them";
-    ReadsEntriesWithoutStamps, 0, DriverStorage, "`stamp` is 0";
-    FixedBootId, 0, DriverStorage, "boot id 1 again";
-    FixedIncarnation, 0, DriverStorage, "the incarnation of an earlier disk";
-    StageIdsRestart, 0, DriverStorage, "never reuse a stage id";
-    EveryNewNodeBootstraps, 0, DriverStorage, "must wait to be added";
-    BootsWithInitialMembers, 0, DriverStorage, "in the metadata of its snapshot";
-    SnapshotNameNotSynced, 0, DriverStorage, "the directory entry of `snapshot-";
-    DeletesInstalledSnapshot, 0, DriverStorage, "cannot open snapshot-";
-    ReportsSnapshotBeforeSaving, 0, DriverStorage, "had reported a snapshot";
-    SnapshotNotSynced, 0, SnapshotAgrees, "had not synced data in `snapshot-";
-    SnapshotEmpty, 0, SnapshotAgrees, "as in the initial state";
-    SnapshotLate, 0, SnapshotAgrees, "the snapshot at index";
-    BootsWithEmptyState, 0, SnapshotAgrees, "has booted from the snapshot";
-    InstallKeepsState, 0, SnapshotAgrees, "has installed the snapshot";
-    AppliesBatchesTwice, 0, ApplyOnceInOrder, "no state of the committed log";
-    IgnoresReadEntries, 0, DriverDuties, "has not answered `ReadEntries`";
-    IgnoresTakeSnapshot, 0, DriverDuties, "has not answered `TakeSnapshot`";
-    IgnoresSendSnapshot, 0, DriverDuties, "has emitted `SendSnapshot`";
-    NeverReportsTransfer, 0, SnapshotSupply, "has not answered `SendSnapshot`";
-    LeaderNeverTicks, 0, DriverDuties, "has not passed `Input::Tick`";
-    WakesWithoutTick, 0, PollTerminates, "keeps running without waiting";
-    ReadsClockBeforeWaiting, 0, DriverDuties, "read the clock after";
-    ForgetsFailedReads, 0, DriverDuties, "`Request::Read`";
-    ForgetsLostProposals, 0, DriverDuties, "`Request::Write`";
-    CodecDropsIncarnation, 0, DriverTransport, "incarnation";
-    NeverLearnsNewPeers, 0, DriverTransport, "none has reached the node";
-    LeaderReadsLocally, 0, ReadQuorumConfirmed, "without a `ReadReady`";
-    SucceedsAtProposal, 0, NothingLost, "it is not committed";
-    MatchesRepliesByIndex, 0, NothingLost, "match replies by ticket";
-    FailsUnknownOutcomes, 0, NothingLost, "report such an outcome as unknown";
-    ChangeSucceedsWhenBegun, 0, StatusAccuracy, "`OperationEnded`";
+    NeverSyncsLog, DriverStorage, "had not synced data in `log`";
+    ReportsBeforeSync, DriverStorage, "reported write lost";
+    SyncsDuringAppend, DriverStorage, "had not synced data in `log`";
+    OverlapsAppends, DriverStorage, "reported write lost";
+    SyncsHardStateSeparately, DriverStorage, "write not atomic";
+    KeepsOnlyTermAndVote, DriverStorage, "boots with a hard state in which";
+    IgnoresTruncation, DriverStorage, "boot differs from the writes";
+    IgnoresWriteErrors, DriverStorage, "after a disk error";
+    RetriesSync, DriverStorage, "after a disk error";
+    BootsWithoutSync, DriverStorage, "When its node booted before that";
+    RejectsTornTail, DriverStorage, "the log is corrupt";
+    AppendsAfterTornTail, DriverStorage, "reported write lost";
+    RenamesBeforeSync, DriverStorage, "had not synced data in `log`";
+    RenamesWithoutDirectorySync, DriverStorage, "the directory entry of `log`";
+    KeepsWritingToOldLog, DriverStorage, "reported write lost";
+    CompactsUpToSnapshot, DriverStorage, "no `CompactTo` covers them";
+    ReadsEntriesWithoutStamps, DriverStorage, "`stamp` is 0";
+    FixedBootId, DriverStorage, "boot id 1 again";
+    FixedIncarnation, DriverStorage, "the incarnation of an earlier disk";
+    StageIdsRestart, DriverStorage, "never reuse a stage id";
+    EveryNewNodeBootstraps, DriverStorage, "must wait to be added";
+    BootsWithInitialMembers, DriverStorage, "in the configuration of its snapshot";
+    SnapshotNameNotSynced, DriverStorage, "the directory entry of `snapshot-";
+    DeletesInstalledSnapshot, DriverStorage, "cannot open snapshot-";
+    ReportsSnapshotBeforeSaving, DriverStorage, "had reported a snapshot";
+    SnapshotNotSynced, SnapshotAgrees, "had not synced data in `snapshot-";
+    SnapshotEmpty, SnapshotAgrees, "as in the initial state";
+    SnapshotLate, SnapshotAgrees, "the snapshot at index";
+    BootsWithEmptyState, SnapshotAgrees, "has booted from the snapshot";
+    InstallKeepsState, SnapshotAgrees, "has installed the snapshot";
+    AppliesBatchesTwice, ApplyOnceInOrder, "no state of the committed log";
+    IgnoresReadEntries, DriverDuties, "has not answered `ReadEntries`";
+    IgnoresTakeSnapshot, DriverDuties, "has not answered `TakeSnapshot`";
+    IgnoresSendSnapshot, DriverDuties, "has emitted `SendSnapshot`";
+    NeverReportsTransfer, SnapshotSupply, "has not answered `SendSnapshot`";
+    NeverReportsApplied, DriverDuties, "has not answered `Apply`";
+    DoesNotPollAfterRequests, DriverDuties, "has not called `poll`";
+    WrapsCommands, NothingLost, "implement `Model::commands_in`";
+    ProposesTwice, NothingLost, "write applied twice";
+    RepliesWithOldValue, Linearizable, "but the model replies";
+    FollowerReadsLocally, Linearizable, "read from an outdated state";
+    LeaderNeverTicks, DriverDuties, "has not passed `Input::Tick`";
+    WakesWithoutTick, PollTerminates, "keeps running without waiting";
+    ReadsClockBeforeWaiting, DriverDuties, "read the clock after";
+    ForgetsFailedReads, DriverDuties, "`Request::Read`";
+    ForgetsLostProposals, DriverDuties, "`Request::Write`";
+    CodecDropsIncarnation, DriverTransport, "incarnation";
+    NeverLearnsNewPeers, DriverTransport, "none has reached the node";
+    LeaderReadsLocally, ReadQuorumConfirmed, "without a `ReadReady`";
+    SucceedsAtProposal, NothingLost, "it is not committed";
+    MatchesRepliesByIndex, NothingLost, "match replies by ticket";
+    FailsUnknownOutcomes, NothingLost, "report such an outcome as unknown";
+    ChangeSucceedsWhenBegun, StatusAccuracy, "`OperationEnded`";
 }
 
 fn test_of(mistake: Mistake) -> DriverTest {
@@ -89,13 +101,73 @@ fn schedule(seed: u64) -> Schedule {
     swarm::schedule(swarm::plan("driver", seed).unwrap(), seed, "kv")
 }
 
-fn verdict(mistake: Mistake, seed: u64) -> Verdict {
-    test_of(mistake).system().run(&schedule(seed), &RunOptions::default()).verdict
+/// Asserts that one of the default seeds breaks `rule` with a message that contains `words`.
+fn assert_found(mistake: Mistake, rule: Rule, words: &str) {
+    let system = test_of(mistake).system();
+    let mut others = Vec::new();
+    for seed in 0..300 {
+        match system.run(&schedule(seed), &RunOptions::default()).verdict {
+            Verdict::Violation(broken) if broken.rule == rule && broken.reason.contains(words) => {
+                return println!("{mistake:?}, seed {seed}: {}", broken.reason);
+            }
+            Verdict::Clean => {}
+            other => others.push(other),
+        }
+    }
+    panic!("{mistake:?} was not found as {rule}: {:#?}", others.first());
 }
 
 #[test]
 fn the_correct_driver_passes() {
-    test_of(Mistake::None).seeds(0..if IS_SLOW { 2_000 } else { 16 }).run().unwrap();
+    let seeds = if cfg!(feature = "slow-tests") { 5_000 } else { 40 };
+    test_of(Mistake::None).seeds(0..seeds).run().unwrap();
+}
+
+#[test]
+fn a_failure_is_shrunk_and_explained_and_can_be_replayed() {
+    let mistake = Mistake::RenamesWithoutDirectorySync;
+    let failure = test_of(mistake).run().unwrap_err();
+    assert_eq!(failure.rule(), Some(Rule::DriverStorage));
+
+    let report = failure.to_string();
+    println!("{report}");
+    for part in ["shrunk in", "renames `log.new` to `log`", "Rule:"] {
+        assert!(report.contains(part), "{report}");
+    }
+
+    let (_, rest) = report.split_once("The schedule is in ").unwrap();
+    let schedule = std::fs::read_to_string(rest.split_once(". To keep").unwrap().0).unwrap();
+    let replay = |mistake| check::replay(&test_of(mistake).system(), &schedule, &[]);
+    replay(Mistake::None);
+    assert!(std::panic::catch_unwind(|| replay(mistake)).is_err());
+}
+
+#[test]
+fn a_model_that_repeats_a_command_is_rejected() {
+    #[derive(Default)]
+    struct Repeats(Kv);
+
+    impl Model for Repeats {
+        fn command(_: u64) -> Vec<u8> {
+            Kv::command(1)
+        }
+
+        fn queries() -> Vec<Vec<u8>> {
+            Kv::queries()
+        }
+
+        fn apply(&mut self, command: &[u8]) -> Vec<u8> {
+            self.0.apply(command)
+        }
+
+        fn query(&self, query: &[u8]) -> Vec<u8> {
+            self.0.query(query)
+        }
+    }
+
+    let driver = |host| driver::run(host, Options::default(), Mistake::None);
+    let failure = DriverTest::new("repeats", Repeats::default(), driver).run().unwrap_err();
+    assert!(failure.reason().ends_with("make each command different"), "{failure}");
 }
 
 #[test]
@@ -139,50 +211,4 @@ fn faults_keep_their_proportion_to_long_timeouts() {
         outcome.stats.commits
     });
     assert!(commits.sum::<u64>() > 60);
-}
-
-#[test]
-#[ignore]
-fn show() {
-    let only = std::env::var("ONLY").unwrap();
-    let seeds: u64 = std::env::var("SEEDS").map_or(200, |it| it.parse().unwrap());
-    let from: u64 = std::env::var("FROM").map_or(0, |it| it.parse().unwrap());
-    for name in only.split(',') {
-        let mistake = MISTAKES
-            .iter()
-            .map(|it| it.0)
-            .find(|it| name == format!("{it:?}"))
-            .unwrap_or(Mistake::None);
-        let start = std::time::Instant::now();
-        println!("{:?}\n{:?}", test_of(mistake).seeds(from..seeds).run(), start.elapsed());
-    }
-}
-
-#[test]
-#[ignore = "prints the table above"]
-fn survey() {
-    let only = std::env::var("ONLY").unwrap_or_default();
-    let seeds: u64 = std::env::var("SEEDS").map_or(40, |it| it.parse().unwrap());
-    for &(mistake, _, rule, words) in MISTAKES {
-        if !only.is_empty() && !only.split(',').any(|name| name == format!("{mistake:?}")) {
-            continue;
-        }
-        let mut first = true;
-        let found = (0..seeds).find(|seed| match verdict(mistake, *seed) {
-            Verdict::Clean => false,
-            Verdict::Violation(broken) if broken.rule == rule && broken.reason.contains(words) => {
-                println!("{mistake:?} {seed} OK {}", broken.reason);
-                true
-            }
-            other => {
-                if core::mem::take(&mut first) {
-                    println!("{mistake:?} {seed} OTHER {other:?}");
-                }
-                only.is_empty()
-            }
-        });
-        if found.is_none() {
-            println!("{mistake:?} MISSED");
-        }
-    }
 }

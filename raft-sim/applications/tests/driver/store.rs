@@ -199,9 +199,6 @@ impl Store {
                 }
             }
 
-            if self.mistake == Mistake::IgnoresTruncation {
-                records.iter_mut().for_each(|it| _ = it.truncate_from.take_if(|from| from.0 > 1));
-            }
             if self.mistake == Mistake::ReportsBeforeSync {
                 records.iter().for_each(|record| self.image.borrow_mut().apply(record.clone()));
                 inputs.drain(..).try_for_each(|input| reports.send(input))?;
@@ -225,6 +222,9 @@ impl Store {
                 self.log.sync().await?;
                 let hard = Record { hard: record.hard.clone(), ..Record::default() };
                 self.log.append(&hard.encode()).await?;
+            }
+            (Mistake::IgnoresTruncation, [record]) if record.snapshot.is_none() => {
+                self.log.append(&Record { truncate_from: None, ..record.clone() }.encode()).await?;
             }
             (Mistake::OverlapsAppends, [first, second]) => {
                 let (first, second) = (first.encode(), second.encode());

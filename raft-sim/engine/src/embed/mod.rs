@@ -25,6 +25,7 @@ pub use self::{
     request::{Reply, Request},
     world::run,
 };
+use crate::schedule::plan::AxisId;
 
 /// Something that a test does to a driver, unless the driver does not support it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,8 +57,7 @@ impl Activity {
     /// Returns the kind of fault that causes this activity, if there is one.
     #[doc(hidden)]
     #[must_use]
-    pub const fn axis(self) -> Option<crate::schedule::plan::AxisId> {
-        use crate::schedule::plan::AxisId;
+    pub const fn axis(self) -> Option<AxisId> {
         match self {
             Self::Reads | Self::Inspections => None,
             Self::Snapshots => Some(AxisId::Snapshots),

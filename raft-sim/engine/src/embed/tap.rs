@@ -4,7 +4,7 @@ use core::cell::RefCell;
 use std::sync::Arc;
 
 use raft_core::{
-    Accepted, Boot, BootError, Input, Instant, Node, Options, Output, Rejected,
+    Accepted, Boot, BootError, Input, Instant, LogIndex, Node, Options, Output, Rejected,
     driver::{LogChange, Step, Tape},
     tap::Tap,
 };
@@ -14,7 +14,7 @@ use super::{
     state::{Call, Deed, State},
 };
 use crate::{
-    schedule::plan::Plan,
+    schedule::{plan::Plan, strike::Moment},
     tape::{is_moment, moment_of_input},
     units::Ns,
 };
@@ -43,7 +43,7 @@ impl Tuning {
     fn apply(self, options: &mut Options) {
         let lower = |limit: &mut u64, to: u64| *limit = to.min(*limit);
         lower(&mut options.append_entries_max, self.append_entries);
-        lower(&mut options.tail_entries_max, 2 * self.append_entries + 4);
+        lower(&mut options.tail_entries_max, self.append_entries + 4);
         lower(&mut options.apply_inflight_entries_max, self.apply_entries);
 
         if let Some((every, keep)) = self.snapshots {
@@ -95,7 +95,9 @@ impl Tap for Recorder {
         }
 
         let node = result.clone().map(Box::new);
+        let has_log = boot.last > LogIndex::ZERO;
         state.record(Deed::Booted { boot: Box::new(boot), now, node });
+        state.trigger(|armed| armed == Moment::Booted && has_log);
         result
     }
 

@@ -338,6 +338,7 @@ fn describe_trigger(node: &str, moment: Moment, strike: Strike) -> String {
         Moment::Recovering => "recovers its data directory",
         Moment::FileCreated => "creates a file",
         Moment::DiskRead => "reads entries from its disk",
+        Moment::Booted => "boots from its disk",
     };
     let outcome = match strike {
         Strike::Kill => "it is killed",

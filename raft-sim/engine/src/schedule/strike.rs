@@ -35,6 +35,8 @@ pub enum Moment {
     FileCreated,
     /// A server of the runtime or a driver reads entries from its disk.
     DiskRead,
+    /// A driver boots its node from a disk that has a log.
+    Booted,
 }
 
 /// The fault that is injected on a node when a [`Moment`] occurs.

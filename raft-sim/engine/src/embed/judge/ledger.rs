@@ -27,9 +27,18 @@ pub(in crate::embed) enum Asked {
 pub(in crate::embed) struct Machine {
     /// The highest index that the state machine may have reached.
     pub(in crate::embed) index_max: LogIndex,
-    /// Where the state came from, if that is a snapshot which no answer has confirmed since.
-    pub(in crate::embed) loaded: Option<String>,
+    pub(in crate::embed) loaded: Option<Loaded>,
     pub(in crate::embed) has_leases: bool,
+}
+
+/// A snapshot that a state machine has loaded, and that no inspection has confirmed since.
+#[derive(Clone)]
+pub(in crate::embed) struct Loaded {
+    pub(in crate::embed) index: LogIndex,
+    /// The words before "the snapshot", such as "installed".
+    pub(in crate::embed) how: &'static str,
+    /// Sentences about the disk from which the snapshot was read.
+    pub(in crate::embed) history: String,
 }
 
 #[derive(Default)]
@@ -400,11 +409,22 @@ impl Ledger {
             return Ok(());
         }
 
-        let (defect, cause) = match &machine.loaded {
-            Some(origin) => (Defect::SnapshotsDiffer, origin.clone()),
-            None => (Defect::ReplicasDiffer, format!("has reported index {applied} as applied")),
+        let seen = self.compare(query, found, applied);
+        let (defect, text) = match &machine.loaded {
+            Some(Loaded { index, how, history }) => {
+                let since = match machine.index_max {
+                    last if last > *index => format!(" and been given the entries up to {last}"),
+                    _ => String::new(),
+                };
+                let text =
+                    format!("{node} has {how} the snapshot at index {index}{since}, and {seen}");
+                (Defect::SnapshotsDiffer, text + history)
+            }
+            None => {
+                let text = format!("{node} has reported index {applied} as applied, and {seen}");
+                (Defect::ReplicasDiffer, text)
+            }
         };
-        let text = format!("{node} {cause}, and {}", self.compare(query, found, applied));
         defect.at(node, text.about(&[&node, &applied]))
     }
 }

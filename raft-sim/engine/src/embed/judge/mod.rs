@@ -10,7 +10,7 @@ use core::fmt::Debug;
 
 pub(super) use self::{
     duties::Duties,
-    ledger::{Asked, Ledger, Machine},
+    ledger::{Asked, Ledger, Loaded, Machine},
     storage::{Storage, Written},
     transport::Transport,
 };

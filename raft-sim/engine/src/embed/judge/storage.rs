@@ -279,7 +279,6 @@ impl Storage {
         let with_hard = possible.iter().rfind(|contents| contents.hard == boot.hard_state);
         let with_log = possible.iter().rfind(|contents| contents.log_difference(boot).is_none());
 
-        let relied = "its driver had reported that as durable, or had booted from it";
         match (with_hard, with_log) {
             (Some(_), Some(contents)) if contents.hard == boot.hard_state => {
                 let text = self.lost_snapshot(contents.published, snapshot_index(boot));
@@ -299,7 +298,7 @@ impl Storage {
             (_, None) if boot.last < durable.last().index => {
                 let text = format!(
                     "{node} boots with a log that ends at index {}, but it had the log up to {}, \
-                     and {relied}",
+                     which its driver had reported as durable or had booted from",
                     boot.last,
                     durable.last().index
                 );
@@ -348,6 +347,10 @@ impl Storage {
         }
 
         Some(match known().next_back() {
+            Some(meta) if meta.configuration != found.configuration => {
+                let problem = difference(meta.configuration.parts(), found.configuration.parts());
+                format!("in the configuration of its snapshot {problem}")
+            }
             Some(meta) => {
                 format!("in the metadata of its snapshot {}", difference(&completed(meta), found))
             }

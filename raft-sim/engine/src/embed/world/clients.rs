@@ -141,6 +141,13 @@ impl World<'_> {
         if let Some((defect, check)) = checked {
             self.record(defect, check);
         }
+        if let (Asked::Inspect { query, applied }, Some(running)) =
+            (asked, &mut self.servers[index].running)
+            && is_done
+            && query + 1 == self.ledger.queries()
+        {
+            running.loaded.take_if(|loaded| loaded.index <= applied);
+        }
         self.phase.on_answer(id, is_done);
     }
 }

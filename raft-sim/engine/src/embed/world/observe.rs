@@ -8,7 +8,7 @@ use raft_core::{
 use super::{Event, World, processes::History, server_of};
 use crate::{
     embed::{
-        judge::{Duties, Storage},
+        judge::{Duties, Loaded, Storage},
         state::Call,
     },
     oracle::{About, Defect},
@@ -69,11 +69,10 @@ impl World<'_> {
         running.has_node = true;
         running.duties = Duties::default();
         running.duties.on_time(now, running.process.host.now());
-        running.loaded = boot.snapshot.as_ref().map(|meta| {
-            let history = server.history.describe();
-            let history =
-                history.strip_prefix(". ").map(|it| format!(" ({it})")).unwrap_or_default();
-            format!("has booted from the snapshot at index {}{history}", meta.index())
+        running.loaded = boot.snapshot.as_ref().map(|meta| Loaded {
+            index: meta.index(),
+            how: "booted from",
+            history: server.history.describe(),
         });
         server.history = History::default();
         server.history.unsynced_at_boot = server.disk.unsynced();
@@ -105,10 +104,9 @@ impl World<'_> {
         }
         step.outputs.iter().for_each(|output| self.on_output(index, output));
 
-        let is_loaded = self.servers[index].running.as_ref().is_some_and(|it| it.loaded.is_some());
-        let has_installed =
-            applied < step.state.snapshot && step.state.applied >= step.state.snapshot;
-        if is_loaded && has_installed {
+        let loaded = self.servers[index].running.as_ref().and_then(|it| it.loaded.as_ref());
+        if loaded.is_some_and(|loaded| applied < loaded.index && loaded.index <= step.state.applied)
+        {
             self.inspect(index);
         }
     }
@@ -178,8 +176,8 @@ impl World<'_> {
             Output::Send(message) => self.transport.on_sent(message, now),
             Output::SendSnapshot(request) => self.transport.on_snapshot_sent(id, request),
             Output::InstallSnapshot(meta) => {
-                running.loaded =
-                    Some(format!("has installed the snapshot at index {}", meta.index()));
+                let (index, history) = (meta.index(), String::new());
+                running.loaded = Some(Loaded { index, how: "installed", history });
                 self.stats.snapshots += u64::from(meta.size_bytes > 0);
             }
             Output::Apply(apply) => {

@@ -111,7 +111,9 @@ impl World<'_> {
             Operation::ReplaceVoters { ref voters, explicit_leave: false } => {
                 let voters = voters.iter().map(|member| Some(disk_of(*member)?.0));
                 let voters = voters.collect::<Option<Vec<_>>>()?;
-                voters.iter().all(|id| asked.configuration.is_member(*id)).then_some(())?;
+                if !voters.iter().all(|id| asked.configuration.is_member(*id)) {
+                    return None;
+                }
                 ConfigAction::ReplaceVoters { voters, explicit_leave: false }
             }
             _ => return None,
@@ -166,10 +168,8 @@ impl World<'_> {
         };
         let server = &self.servers[index];
         let (node, asked) = (server.id, server_of(leader.id.0));
-        let (is_member, is_voter) = {
-            let configuration = &leader.configuration;
-            (configuration.is_member(node), configuration.is_voter(node))
-        };
+        let is_member = leader.configuration.is_member(node);
+        let is_voter = leader.configuration.is_voter(node);
 
         match (server.is_held, server.incarnation()) {
             (true, _) if is_member => self.request_change(asked, ConfigAction::Remove { node }),

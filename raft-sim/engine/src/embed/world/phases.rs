@@ -4,7 +4,7 @@ use raft_core::{NodeId, driver::NodeState};
 
 use super::{World, server_of};
 use crate::{
-    embed::Activity,
+    embed::{Activity, judge::Duties},
     oracle::{About, Check, Defect, Details},
 };
 
@@ -107,10 +107,7 @@ impl World<'_> {
         best.map(|node| node.configuration.members()).unwrap_or_default()
     }
 
-    fn check_nodes(
-        &self,
-        check: impl Fn(&crate::embed::judge::Duties, &NodeState) -> Check,
-    ) -> Check {
+    fn check_nodes(&self, check: impl Fn(&Duties, &NodeState) -> Check) -> Check {
         self.servers.iter().try_for_each(|server| match (&server.running, server.node()) {
             (Some(running), Some(node)) => check(&running.duties, node),
             _ => Ok(()),

@@ -10,7 +10,7 @@ use crate::{
     embed::{
         Activity, Host,
         file::Job,
-        judge::{Duties, Storage},
+        judge::{Duties, Loaded, Storage},
         process::{Exit, Process},
         state::{Clock, Deed, State},
         tap::{Recorder, Tuning},
@@ -18,7 +18,7 @@ use crate::{
     explain::evidence::{Evidence, Topic},
     fault::fates::Fates,
     fs::{Disk, choices},
-    oracle::{About, Defect, Observation, coverage::Point},
+    oracle::{About, Defect, coverage::Point},
     schedule::{DiskOpId, plan::Plan, strike::Moment},
     tape::Replica,
     units::Ns,
@@ -81,8 +81,7 @@ pub(super) struct Running<'a> {
     pub(super) process: Process<'a>,
     pub(super) has_node: bool,
     pub(super) duties: Duties,
-    /// How the state machine was loaded from a snapshot, until an inspection has confirmed its state.
-    pub(super) loaded: Option<String>,
+    pub(super) loaded: Option<Loaded>,
     pub(super) has_had_disk_error: bool,
     pub(super) paused_until: Ns,
     /// The time of the earliest [`Event::Wake`] in the queue.
@@ -380,7 +379,6 @@ impl World<'_> {
 
         let (id, lost) = (server.id, u64::from(has_lost_writes));
         self.watch.note(|| format!("{id} is down; {lost} writes lost"));
-        let crashed: Observation<'_> = replica.crashed(is_power_loss, lost);
-        self.watch.see(crashed);
+        self.watch.see(replica.crashed(is_power_loss, lost));
     }
 }

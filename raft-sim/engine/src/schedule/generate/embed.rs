@@ -37,7 +37,8 @@ const AXES: [(AxisId, u64); 14] = [
 ];
 
 /// The moments at which a process crashes, with their weights.
-const MOMENTS: [(Moment, u32); 8] = [
+const MOMENTS: [(Moment, u32); 9] = [
+    (Moment::Elected, 2),
     (Moment::ProposalAccepted, 6),
     (Moment::FileCreated, 6),
     (Moment::Recovering, 2),
@@ -67,7 +68,7 @@ pub(super) fn shape(plan: &mut Plan, random: &mut Stream) -> Vec<AxisId> {
     let knobs = &mut plan.knobs;
     (knobs.election_ns, knobs.election_jitter_ns, knobs.heartbeat_ns) = (E, E, E / 3);
     (knobs.pre_vote, knobs.check_quorum) = (true, true);
-    knobs.append_entries = random.log_uniform(2, 64) as u32;
+    knobs.append_entries = random.log_uniform(2, 24) as u32;
     knobs.persist_inflight = 4;
 
     plan.net.delay_min_ns = random.below(E / 50);
@@ -87,7 +88,7 @@ pub(super) fn shape(plan: &mut Plan, random: &mut Stream) -> Vec<AxisId> {
     timed.pause_max_ns = 8 * E;
 
     plan.snapshots.every_entries = random.log_uniform(3, 20) as u32;
-    plan.snapshots.keep_entries = random.below(6) as u32;
+    plan.snapshots.keep_entries = [0, 1, 3, 6, 12][random.below(5) as usize];
     plan.operate.spares = 2;
     plan.operate.witnesses = false;
     plan.operate.change_gap_ns = random.log_uniform(4 * E, 12 * E);
@@ -103,7 +104,7 @@ pub(super) fn shape(plan: &mut Plan, random: &mut Stream) -> Vec<AxisId> {
         .into_iter()
         .filter_map(|(axis, eighths)| random.one_in(eighths, 8).then_some(axis))
         .collect();
-    if random.one_in(1, 3) {
+    if random.one_in(1, 2) {
         axes.push(AxisId::Replace);
     }
     axes
@@ -167,7 +168,7 @@ pub(super) fn triggered(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
         faults.push(Injection::new(at, fault));
     };
 
-    for at in times(plan, plan.timed.crash_gap_ns / 2, random) {
+    for at in times(plan, plan.timed.crash_gap_ns / 3, random) {
         let (moment, _) = MOMENTS[random.weighted(&MOMENTS.map(|(_, weight)| weight))];
         let is_kill = random.one_in(1, 3) && plan.timed.kill || !plan.timed.power_loss;
         let changes = random.weighted(&[3, 6, 3, 2, 2, 1, 1, 1, 1]) as u64;
@@ -175,9 +176,9 @@ pub(super) fn triggered(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
         add(at, moment, if is_kill { Strike::Kill } else { Strike::PowerLoss }, changes, down_ns);
 
         // After a kill, the next process reads data that a power loss can still take away.
-        let changes = random.below(4);
+        let changes = random.below(2);
         if is_kill && plan.timed.power_loss {
-            add(at, Moment::Recovering, Strike::PowerLoss, changes, down_ns);
+            add(at, Moment::Booted, Strike::PowerLoss, changes, down_ns);
         }
     }
 

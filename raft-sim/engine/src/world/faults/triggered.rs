@@ -68,7 +68,7 @@ fn has_occurred(
             emits(&|effect| matches!(effect, Effect::Persist { snapshot: Some(_), .. }))
         }
         Moment::InstallBegun => emits(&|effect| matches!(effect, Effect::InstallSnapshot { .. })),
-        Moment::Recovering | Moment::FileCreated | Moment::DiskRead => false,
+        Moment::Recovering | Moment::FileCreated | Moment::DiskRead | Moment::Booted => false,
     }
 }
 
