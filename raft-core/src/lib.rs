@@ -55,7 +55,15 @@
 //!                 node.step(now, Input::Applied(last.unwrap_or_default()))?;
 //!             }
 //!             Output::Send(envelope) => drop(envelope), // to the network; losing it is safe
-//!             _ => {}
+//!             Output::Halted(reason) => return Err(reason.into()),
+//!             // Notifications need no action.
+//!             Output::RoleChanged { .. } | Output::ConfigChanged(_)
+//!             | Output::LifecycleChanged { .. } | Output::Note(_) => {}
+//!             // The results of other requests, and the duties that come with a longer log.
+//!             Output::Admitted { .. } | Output::Outcome { .. } | Output::OperationEnded { .. }
+//!             | Output::ReadReady { .. } | Output::ReadFailed { .. } | Output::ReadEntries(_)
+//!             | Output::CompactTo(_) | Output::TakeSnapshot { .. } | Output::SendSnapshot(_)
+//!             | Output::InstallSnapshot(_) | Output::DiscardSnapshot(_) => unreachable!(),
 //!         }
 //!     }
 //! }
@@ -63,7 +71,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! For a complete driver with snapshots and real files, see `examples/three_nodes_on_disk.rs`.
+//! For a complete driver with snapshots and real files, see `raft-core/tokio-driver`.
 //!
 //! # Tour of the crate
 //!
@@ -106,11 +114,13 @@
 )]
 
 extern crate alloc;
+#[cfg(feature = "tap")]
+extern crate std;
 
-/// Runs the examples in the driver guide as doctests.
+/// Runs the migration from raft-rs as a test.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/embed/driver.md")]
-struct DriverGuide;
+#[doc = include_str!("../../docs/embed/from-raft-rs.md")]
+struct FromRaftRs;
 
 /// Runs the examples of the operating procedures as tests.
 #[cfg(doctest)]
@@ -166,11 +176,14 @@ pub use membership::{
     guard::Readiness,
 };
 pub use message::{
-    AppendEntries, AppendReply, AppendResult, Envelope, InstallMeta, Message, NotMember, PreVote,
-    PreVoteReply, ReadIndex, ReadIndexReply, RequestVote, RoundId, TimeoutNow, TransferRefusal,
-    TransferRefused, VoteReply,
+    AppendEntries, AppendReply, AppendResult, DiskBinding, Disks, Envelope, InstallMeta, Message,
+    NotMember, PreVote, PreVoteReply, ReadIndex, ReadIndexReply, RequestVote, RoundId, TimeoutNow,
+    TransferRefusal, TransferRefused, VoteReply,
 };
 pub use node::Node;
+#[cfg(feature = "tap")]
+#[doc(hidden)]
+pub use node::tap;
 pub use note::Note;
 pub use options::{Options, OptionsError};
 pub use output::{Apply, ConfigChanged, Outcome, Output, Persist, ReadEntries, SendSnapshot};
@@ -192,13 +205,13 @@ pub use snapshot::{
 };
 pub use status::{Counters, Health, Look, PeerStatus, Queues, Stall, Status};
 pub use storage::{
-    Boot, DisableReason, HardState,
+    Boot, BootState, DisableReason, HardState,
     fetch::{FetchFailure, FetchId, FetchPurpose},
     recover::BootError,
     write_queue::PersistAck,
 };
 pub use types::{
-    BootId, ClusterId, GroupId, Incarnation, Instant, Lifecycle, LogIndex, LogPosition, Membership,
-    NodeId, OperationTicket, Origin, Priority, ReadTicket, RecoveryEpoch, Role, StageId, Term,
-    Ticket,
+    BootId, ClusterId, DiskId, GroupId, Incarnation, Instant, Lifecycle, LogIndex, LogPosition,
+    Membership, NodeId, OperationTicket, Origin, Priority, ReadTicket, RecoveryEpoch, Role,
+    StageId, Term, Ticket,
 };

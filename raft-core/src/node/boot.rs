@@ -17,7 +17,7 @@ use crate::{
     },
     snapshot::state::Snapshots,
     storage::{
-        Boot,
+        Boot, BootState,
         recover::{BootError, check_boot, committed, forget_old_terms, has_lost_entries},
         write_queue::{TrackedHardState, WriteQueue},
     },
@@ -39,12 +39,22 @@ impl Node {
         now: Instant,
     ) -> Result<Self, BootError> {
         let options: Arc<Options> = options.into();
+        #[cfg(feature = "tap")]
+        if super::tap::is_set() {
+            return super::tap::boot(options, boot, now);
+        }
+
         check_boot(&options, &boot)?;
 
         let quarantined = has_lost_entries(&boot);
         let commit = committed(&boot);
         forget_old_terms(&options, &mut boot);
-        let Boot {
+        // A unique incarnation identifies its disk already.
+        if !options.unique_incarnations {
+            boot.0.hard_state.name_disk(boot.0.new_disk);
+        }
+
+        let BootState {
             boot_id,
             seed,
             hard_state: hard,
@@ -59,7 +69,8 @@ impl Node {
             stubs,
             last_label,
             skipped,
-        } = boot;
+            new_disk: _,
+        } = boot.0;
 
         let settings = snapshot.as_ref().map_or_else(|| options.settings(), |meta| meta.settings);
         let (base, base_index) = match &snapshot {
@@ -92,7 +103,8 @@ impl Node {
             writes: WriteQueue::recovered(&hard, boot_id, last),
             log: Log::recovered(start, first, terms, last),
             promise: OwnPromise::recovered(hard.promise_ns),
-            announced: (Role::Follower, hard.term),
+            announced_role: Role::Follower,
+            announced_term: hard.term,
             options,
             configuration: base,
             hard: TrackedHardState::new(hard),

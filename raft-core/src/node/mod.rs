@@ -30,6 +30,8 @@ pub(crate) mod skip;
 pub(crate) mod snapshot;
 pub(crate) mod stall;
 pub(crate) mod status;
+#[cfg(feature = "tap")]
+pub mod tap;
 pub(crate) mod timer;
 pub(crate) mod transfer;
 pub(crate) mod validate;
@@ -170,6 +172,8 @@ pub struct Node {
     fetches: u64,
     changes: Lazy<Changes>,
     own_membership: OwnMembership,
+    /// The role when `RoleChanged` was last considered.
+    announced_role: Role,
     gaps: Lazy<DataGaps>,
     skips: Skips,
     /// Stall detection for the disk and the state machine.
@@ -178,8 +182,8 @@ pub struct Node {
     reported_disabled: Lazy<Option<DisableReason>>,
     role_since: Instant,
     diagnostics: Lazy<Diagnostics>,
-    /// The role and term when `RoleChanged` was last considered.
-    announced: (Role, Term),
+    /// The term when `RoleChanged` was last considered.
+    announced_term: Term,
     halted: Lazy<Option<HaltReason>>,
 }
 
@@ -197,6 +201,11 @@ impl Node {
     /// clock regression, the lease is also discarded.
     #[inline(always)]
     pub fn step(&mut self, now: Instant, input: Input) -> Result<Accepted, Rejected> {
+        #[cfg(feature = "tap")]
+        if tap::is_set() {
+            return tap::step(self, now, input);
+        }
+
         // The fast path handles steady-state replication and passes everything else to the slow
         // path.
         self.step_fast(now, input)
@@ -320,6 +329,11 @@ impl Node {
     /// change [`Node::deadline`].
     #[inline]
     pub fn poll(&mut self) -> Option<Output> {
+        #[cfg(feature = "tap")]
+        if tap::is_set() {
+            return tap::poll(self);
+        }
+
         if self.outbox.is_empty() && (self.unsettled || self.due.known().is_none()) {
             self.refill();
         }

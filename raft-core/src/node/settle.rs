@@ -126,22 +126,23 @@ impl Node {
         self.send_vote_replies();
         self.send_pre_vote_replies();
         self.send_stale_replies();
+        self.send_disks();
     }
 
     fn announce_role(&mut self) {
         let role = self.role();
         let term = self.hard.term;
-        if (role, term) == self.announced {
+        if (role, term) == (self.announced_role, self.announced_term) {
             return;
         }
 
         // Report a new term without a role change only for a leader, because it does not otherwise
         // affect the state machine.
-        let (announced_role, _) = self.announced;
-        if role != announced_role || role == Role::Leader {
+        if role != self.announced_role || role == Role::Leader {
             self.outbox.push_back(Output::RoleChanged { role, term });
         }
-        self.announced = (role, term);
+        self.announced_role = role;
+        self.announced_term = term;
     }
 
     /// Emits `Outcome` for the proposals that ended without being applied.
@@ -189,8 +190,8 @@ mod tests {
         options::Options,
         storage::{Boot, HardState},
         types::{
-            BootId, ClusterId, GroupId, Incarnation, Instant, LogPosition, NodeId, RecoveryEpoch,
-            Term,
+            BootId, ClusterId, DiskId, GroupId, Incarnation, Instant, LogPosition, NodeId,
+            RecoveryEpoch, Term,
         },
     };
 
@@ -207,6 +208,7 @@ mod tests {
             epoch: RecoveryEpoch::default(),
             from: NodeId(2),
             from_incarnation: Incarnation(1),
+            from_disk: DiskId::NONE,
             to: NodeId(1),
             to_incarnation: Incarnation(1),
             term: Term(1),

@@ -11,15 +11,15 @@ pub(crate) mod recover;
 pub(crate) mod write_queue;
 
 use alloc::{boxed::Box, vec::Vec};
-use core::{borrow::Borrow, fmt};
+use core::{borrow::Borrow, fmt, ops::Deref};
 
 use crate::{
     base::lazy::Lazy,
     log::{Entry, EntryKind, TermRun},
-    membership::configuration::Configuration,
+    membership::{configuration::Configuration, disks::Bindings},
     snapshot::meta::SnapshotMeta,
     types::{
-        BootId, ClusterId, GroupId, Incarnation, LogIndex, LogPosition, NodeId, Origin,
+        BootId, ClusterId, DiskId, GroupId, Incarnation, LogIndex, LogPosition, NodeId, Origin,
         RecoveryEpoch, Term,
     },
 };
@@ -92,6 +92,12 @@ pub struct HardState {
     /// returns. Allocated lazily, because the list is empty in most groups.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) markers: Lazy<Vec<LogIndex>>,
+    /// The id of this disk, which the node chooses at a boot [with a secret](Boot::with_secret).
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub disk: DiskId,
+    /// The disks of the peers, which [`HardState::disk_of`] looks up.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub(crate) bindings: Bindings,
 }
 
 /// The reason why a node is disabled. It is stored in the hard state and survives restarts.
@@ -115,8 +121,9 @@ pub enum DisableReason {
         /// The index of the skipped entry.
         index: LogIndex,
     },
-    /// The node's state can no longer be trusted. It is quarantined, and must be removed and added
-    /// again with a new incarnation.
+    /// The node's state can no longer be trusted, because it has diverged or its peers know another
+    /// disk under its incarnation. It is quarantined, and must be removed and added again with a
+    /// new incarnation.
     MustRejoin,
 }
 
@@ -131,7 +138,7 @@ impl fmt::Display for DisableReason {
                 write!(f, "the group skips entry {index}, which this node has already applied")
             }
             Self::MustRejoin => {
-                f.write_str("the node must be removed and added with a new incarnation")
+                f.write_str("the disk was wiped or has diverged; remove the node, and add it with a new incarnation")
             }
         }
     }
@@ -179,6 +186,25 @@ impl HardState {
             removed: LogIndex::ZERO,
             grown_bytes: 0,
             markers: Lazy::new(),
+            disk: DiskId::NONE,
+            bindings: Bindings::new(),
+        }
+    }
+
+    /// Returns the disk to which this node has bound an incarnation of the peer `node`, or `None`
+    /// if it has not learned of one. The node refuses any new disk under a bound incarnation.
+    #[must_use]
+    pub fn disk_of(&self, node: NodeId, incarnation: Incarnation) -> Option<DiskId> {
+        self.bindings.get(node, incarnation)
+    }
+
+    /// Gives this disk an id if it has none: `new` if it has never been used.
+    ///
+    /// That needs no write of its own. A new disk stores the id with its first term, before which
+    /// no peer binds it, and a used disk gets the same id at every boot.
+    pub(crate) fn name_disk(&mut self, new: DiskId) {
+        if self.disk == DiskId::NONE && new != DiskId::NONE {
+            self.disk = if self.term == Term::ZERO { new } else { DiskId::INHERITED };
         }
     }
 
@@ -202,8 +228,9 @@ impl HardState {
 /// The durable state from which `Node::boot` starts a node.
 ///
 /// It contains a summary of the log instead of the entries, which the node reads later as needed.
-/// Prefer `driver::Journal::boot`, `driver::MemoryLog::boot` or [`Boot::from_log`], which compute
-/// that summary, over filling in the fields by hand.
+/// `driver::Journal::boot`, `driver::MemoryLog::boot` and [`Boot::from_log`] compute that summary.
+/// Its [fields](BootState) can be read but not assigned, because a node cannot detect every wrong
+/// value.
 ///
 /// # Examples
 ///
@@ -220,8 +247,29 @@ impl HardState {
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(transparent))]
+pub struct Boot(pub(crate) BootState);
+
+impl Deref for Boot {
+    type Target = BootState;
+
+    fn deref(&self) -> &BootState {
+        &self.0
+    }
+}
+
+#[cfg(test)]
+impl core::ops::DerefMut for Boot {
+    fn deref_mut(&mut self) -> &mut BootState {
+        &mut self.0
+    }
+}
+
+/// The contents of a [`Boot`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
-pub struct Boot {
+pub struct BootState {
     /// An id that has never been used for this disk, such as a durable counter or 64 random bits.
     /// The node cannot detect reuse, and could then accept reports meant for an earlier boot.
     pub boot_id: BootId,
@@ -235,12 +283,10 @@ pub struct Boot {
     pub configuration: Configuration,
     /// The metadata of the newest intact snapshot, if there is one.
     pub snapshot: Option<Box<SnapshotMeta>>,
-    /// Every entry after the snapshot for which [`EntryKind::is_mark`] is true, in log order. If
-    /// one is omitted, boot fails or the node halts later.
+    /// Every entry after the snapshot for which [`EntryKind::is_mark`] is true, in log order.
     ///
-    /// Also include the [`EntryKind::SKIP`] entries that the snapshot covers but the log still
-    /// holds. The node cannot detect that one is omitted, and could then send the skipped command
-    /// to a lagging peer.
+    /// The [`EntryKind::SKIP`] entries that the snapshot covers but the log still holds are included
+    /// too, because the node could otherwise send a skipped command to a lagging peer.
     pub marks: Vec<(LogPosition, Entry)>,
     /// The first index of the log on disk. It must be 1, or at most one above the snapshot's index.
     pub first: LogIndex,
@@ -267,6 +313,9 @@ pub struct Boot {
     /// The indexes between the snapshot and `applied` that the state machine was told to skip
     /// ([`crate::Apply::skipped`]). Empty for an in-memory state machine.
     pub skipped: Vec<LogIndex>,
+    /// The id that the disk gets if it is new, from [`Boot::with_secret`].
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub(crate) new_disk: DiskId,
 }
 
 impl Boot {
@@ -282,7 +331,7 @@ impl Boot {
         hard_state: HardState,
         configuration: Configuration,
     ) -> Self {
-        Self {
+        Self(BootState {
             boot_id,
             seed,
             hard_state,
@@ -297,10 +346,27 @@ impl Boot {
             stubs: LogIndex::ZERO,
             last_label: Some(0),
             skipped: Vec::new(),
-        }
+            new_disk: DiskId::NONE,
+        })
+    }
+
+    /// Supplies the random number from which a new disk derives its [`DiskId`], so that its peers
+    /// notice if it is ever wiped and keeps its incarnation. `driver::Journal::boot` does this.
+    ///
+    /// Call this at every boot. `secret` need not be stored, but must differ between the disks of a
+    /// node. Store the hard state whole, as [`HardState::encode`] returns it, because it holds the
+    /// ids of all disks.
+    #[must_use]
+    pub fn with_secret(mut self, secret: u64) -> Self {
+        self.0.new_disk = DiskId::from_secret(secret);
+        self
     }
 
     /// Creates the boot state by scanning `log`, which must yield all entries on disk in order.
+    /// Only the payloads of configuration, settings and skip entries are kept.
+    ///
+    /// This is for a store with a log format of its own. The arguments are described at the fields
+    /// of [`BootState`], and [`choose_snapshot`](crate::choose_snapshot) selects the `snapshot`.
     ///
     /// The result is complete for an in-memory state machine that was loaded from `snapshot`. For a
     /// persistent state machine, add [`Boot::with_applied`] and [`Boot::with_skipped`].
@@ -323,51 +389,21 @@ impl Boot {
             let LogPosition { term, index } = position;
             let entry = entry.borrow();
             if boot.terms.last().is_none_or(|run| run.term != term) {
-                boot.terms.push(TermRun { first: index, term });
+                boot.0.terms.push(TermRun { first: index, term });
             }
             if (index > covered && entry.kind.is_mark()) || entry.kind == EntryKind::SKIP {
-                boot.marks.push((position, entry.clone()));
+                boot.0.marks.push((position, entry.clone()));
             }
             if entry.kind.is_stub() {
-                boot.stubs = index;
+                boot.0.stubs = index;
             }
-            boot.last = index;
-            boot.last_stamp = entry.stamp;
-            boot.last_label = Some(entry.label);
+            boot.0.last = index;
+            boot.0.last_stamp = entry.stamp;
+            boot.0.last_label = Some(entry.label);
         }
 
-        boot.first = boot.terms.first().map_or(boot.first, |run| run.first);
+        boot.0.first = boot.terms.first().map_or(boot.first, |run| run.first);
         boot
-    }
-
-    /// Sets the summary of the log on disk: the first index of each term, the last index, and the
-    /// timestamp of the last entry. Call this after [`Boot::with_snapshot`].
-    #[must_use]
-    pub fn with_log(mut self, terms: Vec<TermRun>, last: LogIndex, last_stamp: u64) -> Self {
-        if !terms.is_empty() {
-            self.last_label = None;
-        }
-        // The log may start below the snapshot.
-        self.first = terms.first().map_or(self.first, |run| run.first);
-        self.terms = terms;
-        self.last = last;
-        self.last_stamp = last_stamp;
-        self
-    }
-
-    /// Sets the application-defined number (label) of the last log entry, so that the node need not
-    /// read it from disk. Call this after [`Boot::with_log`].
-    #[must_use]
-    pub const fn with_label(mut self, label: u64) -> Self {
-        self.last_label = Some(label);
-        self
-    }
-
-    /// Sets the indexes that a persistent state machine was told to skip.
-    #[must_use]
-    pub fn with_skipped(mut self, skipped: Vec<LogIndex>) -> Self {
-        self.skipped = skipped;
-        self
     }
 
     /// Creates the boot state for an empty disk that belongs to no group. The node stays passive
@@ -377,23 +413,69 @@ impl Boot {
         Self::new(boot_id, seed, hard_state, Configuration::default())
     }
 
+    /// Sets the index up to which a persistent state machine has durably applied the log.
+    #[must_use]
+    pub const fn with_applied(mut self, applied: LogIndex) -> Self {
+        self.0.applied = applied;
+        self
+    }
+
+    /// Sets the indexes that a persistent state machine was told to skip.
+    #[must_use]
+    pub fn with_skipped(mut self, skipped: Vec<LogIndex>) -> Self {
+        self.0.skipped = skipped;
+        self
+    }
+}
+
+/// For simulators and tests, which describe disks that have no entries or are deliberately wrong.
+#[doc(hidden)]
+impl Boot {
+    /// Returns the fields for assignment.
+    pub const fn tamper(&mut self) -> &mut BootState {
+        &mut self.0
+    }
+
+    /// Sets the summary of the log on disk: the first index of each term, the last index, and the
+    /// timestamp of the last entry. Call this after [`Boot::with_snapshot`].
+    #[must_use]
+    pub fn with_log(mut self, terms: Vec<TermRun>, last: LogIndex, last_stamp: u64) -> Self {
+        if !terms.is_empty() {
+            self.0.last_label = None;
+        }
+        // The log may start below the snapshot.
+        self.0.first = terms.first().map_or(self.first, |run| run.first);
+        self.0.terms = terms;
+        self.0.last = last;
+        self.0.last_stamp = last_stamp;
+        self
+    }
+
+    /// Sets the application-defined number (label) of the last log entry, so that the node need not
+    /// read it from disk. Call this after [`Boot::with_log`].
+    #[must_use]
+    pub const fn with_label(mut self, label: u64) -> Self {
+        self.0.last_label = Some(label);
+        self
+    }
+
     /// Sets the snapshot to start from, with an empty log and the state machine at the snapshot's
     /// index. Call this before [`Boot::with_log`] and [`Boot::with_applied`].
     #[must_use]
     pub fn with_snapshot(mut self, meta: SnapshotMeta) -> Self {
-        self.first = meta.index().next();
-        self.last = meta.index();
-        self.last_stamp = meta.stamp;
-        self.last_label = Some(meta.label);
-        self.applied = meta.index();
-        self.snapshot = Some(Box::new(meta));
+        self.0.first = meta.index().next();
+        self.0.last = meta.index();
+        self.0.last_stamp = meta.stamp;
+        self.0.last_label = Some(meta.label);
+        self.0.applied = meta.index();
+        self.0.snapshot = Some(Box::new(meta));
         self
     }
 
-    /// Sets the configuration, settings and skip entries that [`Boot::marks`] describes.
+    /// Sets the configuration, settings and skip entries that [`BootState::marks`] describes.
     #[must_use]
     pub fn with_marks(mut self, marks: Vec<(LogPosition, Entry)>) -> Self {
-        self.marks = marks;
+        self.0.marks = marks;
         self
     }
 
@@ -401,14 +483,7 @@ impl Boot {
     /// that has been a witness (a voter that stores no commands).
     #[must_use]
     pub const fn with_stubs(mut self, stubs: LogIndex) -> Self {
-        self.stubs = stubs;
-        self
-    }
-
-    /// Sets the index up to which a persistent state machine has durably applied the log.
-    #[must_use]
-    pub const fn with_applied(mut self, applied: LogIndex) -> Self {
-        self.applied = applied;
+        self.0.stubs = stubs;
         self
     }
 }

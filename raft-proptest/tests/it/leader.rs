@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use proptest::{prelude::*, sample::Index};
 use raft_core::{
-    AppendReply, AppendResult, Boot, BootId, ClusterId, Envelope, Incarnation, Input, Instant,
-    LogIndex, Message, Node, NodeId, Options, Output, PersistAck, RecoveryEpoch, Role, Term,
-    VoteReply,
+    AppendReply, AppendResult, Boot, BootId, ClusterId, DiskId, Envelope, Incarnation, Input,
+    Instant, LogIndex, Message, Node, NodeId, Options, Output, PersistAck, RecoveryEpoch, Role,
+    Term, VoteReply,
 };
 use raft_proptest::{
     model::majority::{LeaderModel, is_majority},
@@ -48,6 +48,7 @@ fn receive(sender: u64, term: Term, message: Message) -> Input {
         epoch: RecoveryEpoch::default(),
         from: NodeId(sender),
         from_incarnation: Incarnation(1),
+        from_disk: DiskId::NONE,
         to: NodeId(1),
         to_incarnation: Incarnation(1),
         term,
@@ -77,7 +78,7 @@ fn boot(count: u64, log: &[u64]) -> Node {
         runs.last().index,
         0,
     );
-    boot.last_label = Some(0);
+    boot.tamper().last_label = Some(0);
     Node::boot(options, boot, Instant(0)).expect("a legal disk boots")
 }
 

@@ -95,7 +95,6 @@ pub(super) fn output(output: &Output) -> Result<Option<(&'static str, String)>, 
         }
         Output::Halted(reason) => ("halted", format!("halted: {reason}")),
         Output::Note(reason) => ("note", note(reason)?),
-        other => return Err(unknown(other)),
     }))
 }
 
@@ -173,6 +172,7 @@ pub(super) fn envelope(envelope: &Envelope, detail: bool) -> Result<String, Stri
         Message::NotMember(notice) => {
             format!("commit={} configuration={}", notice.commit, notice.configuration_index)
         }
+        Message::Disks(disks) => format!("bindings={}", disks.bindings.len()),
         other => return Err(unknown(other)),
     };
 

@@ -338,6 +338,7 @@ fn describe_trigger(node: &str, moment: Moment, strike: Strike) -> String {
         Moment::Recovering => "recovers its data directory",
         Moment::FileCreated => "creates a file",
         Moment::DiskRead => "reads entries from its disk",
+        Moment::Booted => "boots from its disk",
     };
     let outcome = match strike {
         Strike::Kill => "it is killed",
@@ -373,6 +374,10 @@ fn describe_override(oddity: &Oddity) -> String {
         }
         Oddity::FailsInstalls => "each snapshot installation fails on the first attempt".to_owned(),
         Oddity::Tuned(_) => "it overrides some node options".to_owned(),
+        Oddity::KeepsIncarnation => {
+            "if it loses its disk, it restarts with an empty disk under its old incarnation"
+                .to_owned()
+        }
         Oddity::ComesUnannounced => {
             "if it loses its disk, it restarts with an empty disk before it is removed from the \
              cluster"

@@ -29,12 +29,14 @@ pub enum Moment {
     SnapshotWritten,
     /// The node passes a snapshot to its state machine for installation.
     InstallBegun,
-    /// A server of the runtime is recovering its data directory after a restart.
+    /// A server of the runtime or a driver is recovering its data directory after a restart.
     Recovering,
-    /// A server of the runtime creates a file, such as the next segment of its log.
+    /// A server of the runtime or a driver creates a file, such as the next segment of its log.
     FileCreated,
-    /// A server of the runtime reads entries from its disk.
+    /// A server of the runtime or a driver reads entries from its disk.
     DiskRead,
+    /// A driver boots its node from a disk that has a log.
+    Booted,
 }
 
 /// The fault that is injected on a node when a [`Moment`] occurs.
@@ -96,6 +98,9 @@ pub enum Oddity {
     Tuned(Tuning),
     /// The first attempt at each snapshot installation fails, and the driver reports the failure.
     FailsInstalls,
+    /// If the node loses a disk that all other nodes have bound, it restarts with an empty one under
+    /// its old incarnation. In a run with such a node, all disks have ids.
+    KeepsIncarnation,
 }
 
 /// Option overrides for one node. A value of 0 keeps the option as the plan sets it.
