@@ -27,7 +27,7 @@ impl DiskId {
     /// Derives the id of a new disk. It has only half of the hash, so it does not reveal `secret`.
     pub(crate) fn from_secret(secret: u64) -> Self {
         let id = (mint(DISK_ID_SALT, [secret]) >> 32) as u32;
-        Self(id.max(Self::CONTESTED.0 + 1))
+        Self(id.max(Self::CONTESTED.0.saturating_add(1)))
     }
 
     /// Returns whether `disk` may act under an incarnation that is bound to this id.
