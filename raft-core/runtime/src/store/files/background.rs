@@ -6,7 +6,7 @@
 use std::{
     mem,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, TryLockError,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
 };
@@ -25,6 +25,8 @@ pub(super) struct Background {
     shared: Arc<Shared>,
     /// Whether work has been added since the last call of [`Background::take_work`].
     is_due: bool,
+    /// Whether that work includes deletions.
+    has_deletions: bool,
     /// The number of the last spare segment that was ordered.
     ordered: u64,
 }
@@ -54,10 +56,11 @@ impl Background {
             obsolete: Mutex::default(),
             is_queued: AtomicBool::new(false),
         };
-        Self { shared: Arc::new(shared), is_due: false, ordered: 0 }
+        Self { shared: Arc::new(shared), is_due: false, has_deletions: false, ordered: 0 }
     }
 
     pub(super) fn take_work(&mut self) -> Option<BackgroundWork> {
+        self.has_deletions = false;
         if !mem::take(&mut self.is_due) || self.shared.is_queued.swap(true, SeqCst) {
             return None;
         }
@@ -78,6 +81,11 @@ impl Background {
         }
     }
 
+    /// Returns whether another thread is filling the spare segment.
+    pub(super) fn is_filling(&self) -> bool {
+        matches!(self.shared.spare.try_lock(), Err(TryLockError::WouldBlock))
+    }
+
     /// Returns the spare segment and its size, or cancels the order if the segment is not ready.
     pub(super) fn take_spare(&self) -> Option<(Segment, u64)> {
         let spare = locked(&self.shared.spare).take().filter(|spare| spare.is_ready)?;
@@ -92,12 +100,13 @@ impl Background {
         self.shared.remove_obsolete()?;
         *locked(&self.shared.obsolete) = segments;
         self.is_due = true;
+        self.has_deletions = true;
         Ok(())
     }
 
     /// Deletes the obsolete segments if the caller of the store has not taken that work.
     pub(super) fn catch_up(&mut self) -> Result<(), StoreError> {
-        if mem::take(&mut self.is_due) { self.shared.remove_obsolete() } else { Ok(()) }
+        if mem::take(&mut self.has_deletions) { self.shared.remove_obsolete() } else { Ok(()) }
     }
 
     /// Deletes the obsolete segments and the spare one now.
@@ -198,6 +207,17 @@ mod tests {
         assert_eq!(dir.list().unwrap(), ["MANIFEST", "journal-1-10"]);
         let last = open(&dir, false).read(GROUP, LogIndex(1), LogIndex(20), u64::MAX).unwrap();
         assert_eq!(last.first(), Some(LogIndex(20)));
+    }
+
+    #[test]
+    fn the_order_for_a_spare_segment_outlasts_the_next_save() {
+        let dir = Dir(Arc::new(MemoryFs::new()));
+        let mut store = open(&dir, true);
+        save(&mut *store, 1);
+        store.save(&[Update::new(GROUP)]).unwrap();
+
+        store.take_background_work().unwrap()().unwrap();
+        assert!(dir.list().unwrap().contains(&"journal-1-2".to_owned()));
     }
 
     #[test]

@@ -43,7 +43,8 @@ impl Log {
 
     /// Starts a new segment if the newest one is full, unless the file cannot be created.
     pub(super) fn roll_over(&mut self) -> Result<(), StoreError> {
-        if self.end < self.segment_bytes {
+        // The full segment grows a little further, so that the save does not wait for the filling.
+        if self.end < self.segment_bytes || self.background.is_filling() {
             return Ok(());
         }
         self.start_segment()
