@@ -488,7 +488,9 @@ impl Journal {
         let truncates_earlier_segment = self.written < self.file_base;
         // Compaction can delete only whole segments.
         let has_snapshot = self.unbatched.iter().any(|write| write.snapshot.is_some());
-        is_full || truncates_earlier_segment || has_snapshot
+        // A full disk must get its space back even if the node writes nothing more.
+        let frees_space = segments.count_obsolete(self.log.first().prev()) > 0;
+        is_full || truncates_earlier_segment || has_snapshot || frees_space
     }
 
     /// Switches to a new file, and returns the records that follow its header.

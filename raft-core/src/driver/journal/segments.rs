@@ -103,9 +103,14 @@ impl Segments {
         self.stored.back().map_or_default(|last| last.segment)
     }
 
+    /// Returns the number of segments that a log which starts after `base` does not need.
+    pub(super) fn count_obsolete(&self, base: LogIndex) -> usize {
+        self.stored.partition_point(|stored| stored.base <= base).saturating_sub(1)
+    }
+
     /// Removes and returns the segments that a log which starts after `base` does not need.
     pub(super) fn take_obsolete(&mut self, base: LogIndex) -> Vec<Segment> {
-        let count = self.stored.partition_point(|stored| stored.base <= base).saturating_sub(1);
+        let count = self.count_obsolete(base);
         let mut obsolete = core::mem::take(&mut self.leftovers);
         obsolete.extend(self.stored.drain(..count).map(|stored| stored.segment));
         obsolete
