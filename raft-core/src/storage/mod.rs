@@ -318,6 +318,14 @@ pub struct BootState {
     pub(crate) new_disk: DiskId,
 }
 
+impl BootState {
+    /// Does what [`Boot::with_secret`] does, for tests that hold the result of `Boot::tamper`.
+    #[doc(hidden)]
+    pub fn set_secret(&mut self, secret: u64) {
+        self.new_disk = DiskId::from_secret(secret);
+    }
+}
+
 impl Boot {
     /// Creates the boot state for an empty log with the initial members `configuration`.
     ///
@@ -358,7 +366,7 @@ impl Boot {
     /// ids of all disks.
     #[must_use]
     pub fn with_secret(mut self, secret: u64) -> Self {
-        self.0.new_disk = DiskId::from_secret(secret);
+        self.0.set_secret(secret);
         self
     }
 

@@ -503,7 +503,7 @@ mod tests {
             0,
         );
         meta.configuration_index = LogIndex(2);
-        before.clone().with_snapshot(meta).with_log(before.terms, before.last, 0)
+        before.clone().with_snapshot(meta).with_log(before.terms.clone(), before.last, 0)
     }
 
     /// Validates the state of [`with_snapshot`] after `change`.

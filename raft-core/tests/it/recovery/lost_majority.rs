@@ -542,7 +542,7 @@ fn a_fork_forms_a_new_group_that_rejects_the_old_one() {
     let blank = Boot::blank(BootId(1), 1, hard_state(3));
     assert_eq!(fork(&options, blank, to), Err(ForkError::Blank));
     let mut broken = copy;
-    broken.terms.clear();
+    broken.tamper().terms.clear();
     assert!(matches!(fork(&options, broken, to), Err(ForkError::Boot(_))));
 }
 

@@ -14,7 +14,7 @@ use crate::{
 fn start(rig: &mut Rig, id: u64) {
     rig.advance_clock(1);
     let secret = rig.now.0;
-    rig.restart_with(id, |boot| *boot = boot.clone().with_secret(secret)).unwrap();
+    rig.restart_with(id, |boot| boot.set_secret(secret)).unwrap();
 }
 
 /// Cuts the power of node `id`, and boots it from what its disk has encoded.

@@ -83,7 +83,7 @@ fn a_restored_cluster_forgets_the_addresses_in_its_backup() {
     for (is_backup, expected) in [(false, book(1)), (true, BTreeMap::new())] {
         let (mut boot, image) = world.hosts[0].disk.boot();
         if is_backup {
-            boot.snapshot.as_mut().unwrap().stamp = 0;
+            boot.tamper().snapshot.as_mut().unwrap().stamp = 0;
         }
 
         let machine = Plain(Sum(0));

@@ -184,7 +184,7 @@ fn inspect_describes_a_disk_without_booting_a_node() {
 
     // `inspect` predicts that a boot will detect lost data.
     let mut lost = boot;
-    lost.hard_state.mark = at(1, 8);
+    lost.tamper().hard_state.mark = at(1, 8);
     assert!(raft_core::inspect(&lost).unwrap().lost_data);
     let node = raft_core::Node::boot(rig.options.clone(), lost, rig.now).unwrap();
     assert_eq!(node.lifecycle(), raft_core::Lifecycle::Quarantined);
