@@ -221,6 +221,13 @@ impl Driver {
 
         let (host, reports, mistake) = (self.host.clone(), self.reports.clone(), self.mistake);
         self.spawn(async move {
+            if mistake == Mistake::ReportsReceivedBeforeSync {
+                host.create(&snapshot_file(stage.0)).await?.write_at(0, &frame).await?;
+                reports.send(Input::SnapshotReceived(report))?;
+                host.open(&snapshot_file(stage.0)).await?.sync().await?;
+                return Ok(host.sync_dir().await?);
+            }
+
             save_snapshot(&host, stage.0, &frame, mistake).await?;
             Ok(reports.send(Input::SnapshotReceived(report))?)
         });
@@ -345,8 +352,12 @@ impl Driver {
             self.report(Input::SnapshotTaken(taken));
         }
 
+        let old = self.image.borrow().snapshots.last().map(|(stage, _)| snapshot_file(*stage));
         self.spawn(async move {
             save_snapshot(&host, stage, &data, mistake).await?;
+            if let Some(old) = old.filter(|_| mistake == Mistake::DeletesOldSnapshotFirst) {
+                drop(host.remove(&old).await);
+            }
             let record = Box::new(Record::of_snapshot(stage, meta));
             drop(store.send(Work::Write(record, Input::SnapshotTaken(taken))));
             Ok(())

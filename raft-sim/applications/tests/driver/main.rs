@@ -63,6 +63,8 @@ mistakes! {
     SnapshotNameNotSynced, DriverStorage, "the directory entry of `snapshot-";
     DeletesInstalledSnapshot, DriverStorage, "cannot open snapshot-";
     ReportsSnapshotBeforeSaving, DriverStorage, "had reported a snapshot";
+    ReportsReceivedBeforeSync, DriverStorage, "the directory entry of `snapshot-";
+    DeletesOldSnapshotFirst, DriverStorage, "cannot open snapshot-";
     SnapshotNotSynced, SnapshotAgrees, "had not synced data in `snapshot-";
     SnapshotEmpty, SnapshotAgrees, "as in the initial state";
     SnapshotLate, SnapshotAgrees, "the snapshot at index";

@@ -210,7 +210,8 @@ impl World<'_> {
 
         if self.watch.violation.is_some() {
             return;
-        } else if self.servers[index].disk.has_crashed() {
+        }
+        if self.servers[index].disk.has_crashed() {
             let fault = host.state().crash.take();
             fault.into_iter().for_each(|fault| self.strike(index, fault));
         } else if let Some(exit) = exit {

@@ -76,6 +76,9 @@ pub(super) fn shape(plan: &mut Plan, random: &mut Stream) -> Vec<AxisId> {
     plan.net.loss = random.chance_ppm(5_000, 100_000);
     plan.disk.latency_min_ns = E / 1_000;
     plan.disk.latency_mean_ns = random.log_uniform(E / 200, E / 15);
+    // While one operation stalls, others that should have waited for it complete.
+    plan.disk.stall = random.chance_ppm(5_000, 50_000);
+    (plan.disk.stall_min_ns, plan.disk.stall_max_ns) = (E / 10, 2 * E);
 
     let timed = &mut plan.timed;
     timed.partition_gap_ns = random.log_uniform(6 * E, 20 * E);
