@@ -252,7 +252,7 @@ fn each_driver_bug_violates_the_expected_guarantee() {
         (Bug::DropsAllVotes, &[Promise::GoesOn]),
         (Bug::SnapshotIsEmpty, &[Promise::SnapshotIsReplay]),
         (Bug::KeepsOnlyTermAndVote, &[Promise::AsWritten]),
-        (Bug::SyncsHardStateSeparately, &[Promise::WritesInOrder]),
+        (Bug::SyncsHardStateSeparately, &[Promise::WritesInOrder, Promise::AsWritten]),
     ] {
         // Shrinking takes seconds for each bug.
         let is_sample = matches!(bug, Bug::KeepsOnlyTermAndVote | Bug::SyncsHardStateSeparately);
