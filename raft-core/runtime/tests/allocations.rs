@@ -52,8 +52,8 @@ fn a_write_needs_few_allocations() {
     let executor = Builder::new_current_thread().enable_all().build().unwrap();
     let servers = executor.block_on(start_cluster());
 
-    // A write allocates its call, its reply channel and its payload. The rest belongs to its batch.
-    for (callers, writes, allocations_max) in [(256, 2_048, 4), (1, 256, 72)] {
+    // A write allocates only its call. The rest belongs to its batch.
+    for (callers, writes, allocations_max) in [(256, 2_048, 2), (1, 256, 72)] {
         let run = || executor.block_on(write(&servers[0], callers, writes));
         let totals = (0..ROUNDS).map(|_| allocation_counter::measure(run).count_total);
 

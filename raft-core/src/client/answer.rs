@@ -93,6 +93,16 @@ pub enum Answer<R, A> {
     /// The members of the current configuration, with the leader first. Pass them to
     /// [`Peers::members`](super::Peers::members).
     Members(Vec<NodeId>),
+    /// The first commands of a [`Write::Batch`] were committed and processed. Send any others again,
+    /// with the same serials.
+    Batch {
+        /// The response to each of those commands, in order. There is at least one.
+        responses: Vec<Response<R>>,
+        /// The group's current [`Limits::window`](crate::rsm::Limits::window).
+        window: u64,
+        /// Whether this attempt may have had an effect on the other commands, or may still have one.
+        is_rest_unknown: bool,
+    },
 }
 
 /// The reason why a request is permanently rejected.
@@ -206,11 +216,11 @@ impl<C, Q> Request<C, Q> {
         Self::Change(Box::new(ConfigChange { expect: None, action, force: false }))
     }
 
-    /// Converts the command or the query, if the request has one.
+    /// Converts the commands or the query, if the request has one.
     #[doc(hidden)]
     pub fn try_map<D, P, E>(
         self,
-        command: impl FnOnce(C) -> Result<D, E>,
+        command: impl FnMut(C) -> Result<D, E>,
         query: impl FnOnce(Q) -> Result<P, E>,
     ) -> Result<Request<D, P>, E> {
         Ok(match self {
@@ -244,6 +254,7 @@ impl<R, A> Answer<R, A> {
         match self {
             Self::NotArmed(why) => !matches!(why, NotArmed::NotLeading),
             Self::Written(_)
+            | Self::Batch { .. }
             | Self::Read { .. }
             | Self::Fired(_)
             | Self::Unwatched { .. }

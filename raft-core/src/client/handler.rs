@@ -8,12 +8,18 @@ use alloc::{
     vec::Vec,
 };
 
-use super::answer::{Answer, AnswerOf, Never, Request, RequestOf};
+use super::{
+    answer::{Answer, AnswerOf, Never, Request, RequestOf},
+    batches::Batches,
+};
 use crate::{
     Change, ConfigAction, ConfigChange, DeferredRefusal, Instant, LogIndex, Node, NodeId,
     OperationFailure, Options, Outcome, Output, ReadError, ReadFailure, ReadRequest, Role, Term,
     driver::{AnyTicket, Callers, End},
-    rsm::{Event, Format, Machine, ProtocolHalf, Refusal, Replica, Response, WatchId, Write},
+    rsm::{
+        Event, Format, Machine, ProposedBatch, ProtocolHalf, Refusal, Replica, Response, WatchId,
+        Write,
+    },
 };
 
 /// The most characters of a failed query's description that reach its caller.
@@ -23,6 +29,7 @@ const FAILURE_CHARS_MAX: usize = 500;
 enum Submitted<M: Machine> {
     /// The replica reports the result later, under this ticket.
     Pending(AnyTicket, Expectation),
+    Batch(ProposedBatch),
     Answered(AnswerOf<M>),
 }
 
@@ -70,6 +77,7 @@ impl Expectation {
 /// [`RequestHandler::poll`] and send out the answers.
 pub struct RequestHandler<M: Machine, C> {
     callers: Callers<(C, Expectation)>,
+    batches: Batches<C, M::Reply>,
     /// The armed watches. One whose request was retried may also be in `arming`.
     watchers: BTreeMap<WatchId, Watcher<C>>,
     /// For each watch that has not been cancelled, the number of pending requests to arm it.
@@ -84,6 +92,7 @@ impl<M: Format, C: Clone> RequestHandler<M, C> {
     pub fn new(options: &Options) -> Self {
         Self {
             callers: Callers::new(options),
+            batches: Batches::new(),
             watchers: BTreeMap::new(),
             arming: BTreeMap::new(),
             answers: VecDeque::new(),
@@ -147,6 +156,10 @@ impl<M: Format, C: Clone> RequestHandler<M, C> {
     fn track(&mut self, caller: C, submitted: Submitted<M>) {
         match submitted {
             Submitted::Answered(answer) => self.answers.push_back((caller, answer)),
+            Submitted::Batch(proposed) if proposed.count == 0 => {
+                self.answers.push_back((caller, Answer::Unknown));
+            }
+            Submitted::Batch(proposed) => self.batches.push(caller, proposed),
             Submitted::Pending(ticket, expectation) => {
                 if let Err(error) = self.callers.wait(ticket, (caller, expectation)) {
                     let (caller, expectation) = error.caller;
@@ -189,16 +202,20 @@ impl<M: Format, C: Clone> RequestHandler<M, C> {
         write: &Write<M::Command>,
     ) -> Submitted<M> {
         let term = replica.node().term();
-        if self.is_out_of_space
-            && is_leader(replica.node())
-            && write.command().is_some_and(|command| !frees_space(replica, command))
-        {
+        if self.is_out_of_space && is_leader(replica.node()) && needs_space(replica, write) {
             // During a transfer, send the client to the next leader, which may have space.
             let answer = match replica.node().refusal() {
                 Some(error) => Answer::of_write_error(error.into(), term),
                 None => Answer::Never(Never::OutOfSpace),
             };
             return reject(now, replica, write, answer);
+        }
+
+        if let Write::Batch { session, serial, acknowledged, ref commands } = *write {
+            return match replica.write_batch(now, session, serial, acknowledged, commands) {
+                Ok(proposed) => Submitted::Batch(proposed),
+                Err(error) => Submitted::Answered(Answer::of_write_error(error, term)),
+            };
         }
 
         match replica.write(now, write) {
@@ -272,6 +289,7 @@ impl<M: Format, C: Clone> RequestHandler<M, C> {
         let Event::Written { ticket, index, response } = event else {
             return self.pass_other(event);
         };
+        let response = self.batches.on_written(ticket, response, &mut self.answers)?;
         let Some((caller, expectation)) = self.callers.take(ticket) else {
             return Some(Event::Written { ticket, index, response });
         };
@@ -335,6 +353,15 @@ impl<M: Format, C: Clone> RequestHandler<M, C> {
 
     /// Queues the answers for the requests that `output` ends.
     pub(crate) fn on_output(&mut self, output: &Output) {
+        match *output {
+            Output::Outcome { first, count, outcome } => {
+                let answer = || answer_for(End::NotApplied(outcome), &Expectation::Plain);
+                self.batches.on_ended(first, count, answer, &mut self.answers);
+            }
+            Output::Halted(_) => self.batches.end_all(&mut self.answers),
+            _ => {}
+        }
+
         for ((caller, expectation), end) in self.callers.ended(output) {
             self.end_arming(&expectation);
             self.answers.push_back((caller, answer_for(end, &expectation)));
@@ -350,6 +377,7 @@ impl<M: Format, C: Clone> RequestHandler<M, C> {
     /// Queues a final answer for every pending request. Call this when a replica is shut down or
     /// dropped without having halted.
     pub fn end(&mut self) {
+        self.batches.end_all(&mut self.answers);
         for ((caller, expectation), end) in self.callers.end_all() {
             self.answers.push_back((caller, answer_for(end, &expectation)));
         }
@@ -437,8 +465,13 @@ fn shorten(mut description: String) -> String {
     description
 }
 
-fn frees_space<M: Format>(replica: &ProtocolHalf<M>, command: &M::Command) -> bool {
-    replica.boundary.call(|| M::command_frees_space(command)).unwrap_or(false)
+/// Returns whether `write` has a command that frees no space. A batch counts as such a write, because
+/// its client then sends each command alone.
+fn needs_space<M: Format>(replica: &ProtocolHalf<M>, write: &Write<M::Command>) -> bool {
+    match write.command() {
+        Some(command) => replica.boundary.call(|| M::command_frees_space(command)) != Some(true),
+        None => matches!(write, Write::Batch { .. }),
+    }
 }
 
 fn is_leader(node: &Node) -> bool {

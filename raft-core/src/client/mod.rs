@@ -14,8 +14,10 @@
 //! duplicate a non-idempotent write that has no session, because both copies would be executed.
 
 mod answer;
+mod batches;
 mod blocking;
 mod call;
+mod commands;
 mod handler;
 mod peers;
 pub mod protocol;

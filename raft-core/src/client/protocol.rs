@@ -237,6 +237,10 @@ mod codec {
                 (Answer::Written(Response::Reply(_) | Response::Replayed(_)), _) => {
                     Answer::Written(Response::ReplyLost { digest: 0 })
                 }
+                (&Answer::Batch { ref responses, window, is_rest_unknown }, _) => {
+                    let lost = responses.iter().map(|response| response.convert(|_| None));
+                    Answer::Batch { responses: lost.collect(), window, is_rest_unknown }
+                }
                 (Answer::Fired(Fired::Changed { index, .. }), _) => {
                     Answer::Fired(Fired::Changed { index: *index, key: None })
                 }

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     Instant, NodeId, Term,
     base::{rng::mix, sorted_queue::SortedQueue},
-    rsm::{Boundary, Machine},
+    rsm::{Boundary, Machine, Write},
 };
 
 /// The delay before retrying at a busy server is the configured timeout divided by this number.
@@ -88,8 +88,19 @@ struct InFlight {
     timeout_at: Instant,
 }
 
+/// A request that is no longer pending, so that its session can send it again in another form.
+pub(super) struct Withdrawn<M: Machine> {
+    pub(super) request: RequestOf<M>,
+    /// The number of attempts that the transport did not report as unsendable.
+    pub(super) transmissions: u32,
+    /// Whether an attempt has had an unknown outcome.
+    pub(super) repeated: bool,
+}
+
 struct Call<M: Machine> {
     request: RequestOf<M>,
+    /// Whether the request is kept for [`SessionlessClient::take_returned`] when the call ends.
+    is_returned: bool,
     repeat: Repeat,
     deadline: Option<Instant>,
     /// Whether the call keeps retrying until its deadline even if all servers have failed.
@@ -127,6 +138,7 @@ impl<M: Machine> Call<M> {
         Self {
             repeat: if request.is_read() { Repeat::Safe } else { repeat },
             request,
+            is_returned: false,
             deadline,
             outlasts_outage: deadline.is_none(),
             timeout_max_ns: NOT_URGENT,
@@ -156,6 +168,11 @@ impl<M: Machine> Call<M> {
             timers.remove(&(at, id));
         }
         timers.insert((due, id), ());
+    }
+
+    fn into_withdrawn(self) -> Withdrawn<M> {
+        let Self { request, transmissions, repeated, .. } = self;
+        Withdrawn { request, transmissions, repeated }
     }
 
     fn is_latest(&self, tag: Tag) -> bool {
@@ -223,6 +240,8 @@ pub struct SessionlessClient<M: Machine> {
     answered_since: Instant,
     boundary: Option<Boundary>,
     actions: VecDeque<Action<M>>,
+    /// The batches of a session whose results are among `actions`.
+    returned: Vec<(CallId, Withdrawn<M>)>,
 }
 
 impl<M: Machine> SessionlessClient<M>
@@ -252,6 +271,7 @@ where
             answered_since: Instant(0),
             boundary: None,
             actions: VecDeque::new(),
+            returned: Vec::new(),
         }
     }
 
@@ -331,6 +351,7 @@ where
         timeout_max_ns: u64,
     ) -> CallId {
         self.start(Call {
+            is_returned: matches!(request, Request::Write(Write::Batch { .. })),
             outlasts_outage: true,
             timeout_max_ns,
             ..Call::new(request, Repeat::Safe, deadline)
@@ -363,8 +384,19 @@ where
 
     /// Removes a pending request and returns it, so that it can be resubmitted later in a different
     /// form.
-    pub(super) fn withdraw(&mut self, call: CallId) -> Option<RequestOf<M>> {
-        self.remove(call).map(|call| call.request)
+    pub(super) fn withdraw(&mut self, call: CallId) -> Option<Withdrawn<M>> {
+        self.remove(call).map(Call::into_withdrawn)
+    }
+
+    /// Returns the request of a call that has ended, if that was a session's batch.
+    pub(super) fn take_returned(&mut self, call: CallId) -> Option<Withdrawn<M>> {
+        let at = self.returned.iter().position(|(other, _)| *other == call)?;
+        Some(self.returned.swap_remove(at).1)
+    }
+
+    /// Records that the request of `call` may have taken effect in an earlier call.
+    pub(super) fn mark_repeated(&mut self, call: CallId) {
+        self.on_unknown_outcome(call);
     }
 
     /// Handles a server's answer to the attempt identified by `tag`.
@@ -603,10 +635,13 @@ where
     }
 
     fn end(&mut self, id: CallId, result: Result<AnswerOf<M>, Failure>) {
-        if let Some(&Call { repeated, .. }) = self.unschedule(id) {
+        let Some(&Call { repeated, is_returned, .. }) = self.unschedule(id) else { return };
+        if is_returned {
+            self.returned.extend(self.calls.remove(&id).map(|call| (id, call.into_withdrawn())));
+        } else {
             self.calls.discard(&id);
-            self.actions.push_back(Action::Done { call: id, result, repeated });
         }
+        self.actions.push_back(Action::Done { call: id, result, repeated });
     }
 
     /// Ends a call with the failure `definite`, or as unknown if the request may still take effect.

@@ -135,6 +135,8 @@ pub struct Report {
     pub(super) applied: LogIndex,
     pub(super) failed: Option<StoppedAt>,
     pub(super) version: u32,
+    /// The group's [`Limits::window`](super::Limits::window).
+    pub(super) window: u64,
     pub(super) rules: Option<Adopted>,
     /// The replicated time of the last applied entry.
     pub(super) clock: u64,

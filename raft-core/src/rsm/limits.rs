@@ -6,11 +6,13 @@ use super::codec::codec;
 
 const SECOND_NS: u64 = 1_000_000_000;
 const REPLIES_BYTES_BEFORE_ADOPTION: u64 = 64 << 10;
+const WINDOW_BEFORE_ADOPTION: u64 = 64;
 
 /// The limits on client sessions.
 ///
-/// A group starts with the defaults, and [`Write::SetLimits`](super::Write::SetLimits) replaces
-/// them on all replicas at the same log index.
+/// [`Write::SetLimits`](super::Write::SetLimits) replaces them on all replicas at the same log index.
+/// A group starts with the defaults, except for a `window` of 64 and a `replies_bytes_max` of 64 KiB.
+/// `raft-runtime` raises both to their defaults once every member runs release 0.3.0 or later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
@@ -21,7 +23,7 @@ pub struct Limits {
     /// snapshot. It must be at least 1.
     pub sessions_max: u64,
     /// The maximum distance between a write's serial number and the highest one that its client has
-    /// acknowledged. Default: 64.
+    /// acknowledged. Default: 4,096.
     ///
     /// This bounds both a session's concurrent writes and its cached replies. It must be at least
     /// 1.
@@ -48,7 +50,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             sessions_max: 10_000,
-            window: 64,
+            window: 4_096,
             replies_bytes_max: u64::MAX,
             ttl_min_ns: SECOND_NS,
             ttl_max_ns: 3_600 * SECOND_NS,
@@ -59,11 +61,18 @@ impl Default for Limits {
 impl Limits {
     /// Returns the limits of a group that has not adopted the rules, with which its log must replay.
     pub(super) fn before_adoption() -> Self {
-        Self { replies_bytes_max: REPLIES_BYTES_BEFORE_ADOPTION, ..Self::default() }
+        Self {
+            window: WINDOW_BEFORE_ADOPTION,
+            replies_bytes_max: REPLIES_BYTES_BEFORE_ADOPTION,
+            ..Self::default()
+        }
     }
 
-    /// Lifts the limit on cached replies, unless an operator has chosen it.
+    /// Raises the window and lifts the limit on cached replies, unless an operator has chosen them.
     pub(super) fn on_adoption(&mut self) {
+        if self.window == WINDOW_BEFORE_ADOPTION {
+            self.window = Self::default().window;
+        }
         if self.replies_bytes_max == REPLIES_BYTES_BEFORE_ADOPTION {
             self.replies_bytes_max = Self::default().replies_bytes_max;
         }

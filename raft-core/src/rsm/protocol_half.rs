@@ -37,6 +37,23 @@ use crate::{
 
 /// An id that no session has, because no entry has index 0.
 const NO_SESSION: SessionId = SessionId(0);
+/// The size from which the next commands of a batch get another buffer. One entry keeps its whole buffer
+/// alive.
+const BATCH_BUFFER_BYTES: usize = 256 << 10;
+/// The room that a batch reserves for each payload.
+const SMALL_PAYLOAD_BYTES: usize = 64;
+
+/// The first commands of a batch, which a leader has appended.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ProposedBatch {
+    /// The ticket of the first command. The others follow without a gap.
+    pub(crate) first: Ticket,
+    pub(crate) count: u64,
+    /// The group's limit on the unacknowledged writes of a session.
+    pub(crate) window: u64,
+    /// Whether a further command may take effect.
+    pub(crate) is_rest_unknown: bool,
+}
 
 /// A piece of work emitted by [`ProtocolHalf`], the part of a replica that owns the Raft node.
 pub enum Work<M: Format> {
@@ -54,7 +71,7 @@ pub enum Work<M: Format> {
 pub enum WriteError {
     /// The Raft node rejected the proposal, or the address book is too large.
     Node(ProposeError),
-    /// The command could not be encoded.
+    /// The command could not be encoded, or the write is a [`Write::Batch`].
     Format(FormatError),
     /// The command needs a higher application version than the group's, or the version to raise the
     /// group to is higher than this code supports.
@@ -129,6 +146,7 @@ pub struct ProtocolHalf<M: Format> {
     leader_term: Option<Term>,
     applied: LogIndex,
     version: u32,
+    window: u64,
     rules: RulesInLog,
     clock_entries: ClockEntries,
     /// While the node is ineligible to lead because its state machine has failed, the `can_lead`
@@ -162,6 +180,7 @@ impl<M: Format> ProtocolHalf<M> {
             leader_term: None,
             applied: LogIndex::ZERO,
             version: FIRST_VERSION,
+            window: 1,
             rules: RulesInLog::new(),
             clock_entries: ClockEntries::new(),
             saved_can_lead: None,
@@ -334,6 +353,7 @@ impl<M: Format> ProtocolHalf<M> {
     pub fn report(&mut self, now: Instant, report: Report) {
         self.now = self.now.max(now);
         self.version = report.version;
+        self.window = report.window;
         self.rules.on_applied(report.rules);
         self.queries_done = report.queries_done;
         self.restored_at = report.restored_at;
@@ -515,6 +535,7 @@ impl<M: Format> ProtocolHalf<M> {
 
     fn encode(&mut self, write: &Write<M::Command>) -> Result<Bytes, WriteError> {
         match write {
+            Write::Batch { .. } => return Err(WriteError::Format(FormatError::Unsupported)),
             Write::RaiseVersion(version) if *version > M::VERSION => {
                 return Err(self.version_error(*version, M::VERSION));
             }
@@ -537,14 +558,10 @@ impl<M: Format> ProtocolHalf<M> {
             _ => {}
         }
 
-        let term = self.node.term();
-        if matches!(write, Write::InSession { .. }) && self.rules.holds_commands(term) {
-            let refusal = self.node.refusal().map(WriteError::Node);
-            return Err(refusal.unwrap_or(WriteError::VersionUnknown { needs: self.version }));
+        if matches!(write, Write::InSession { .. }) {
+            self.check_rules_known()?;
         }
-        let (rules, version) = self.rules.next(term);
-        let version = version.max(self.version);
-        let syntax = syntax_of(rules, M::ENCODING, version);
+        let (version, syntax) = self.next_encoding();
 
         self.scratch.clear();
         write.encode_head(syntax, marker_at::<M>(version), &mut self.scratch);
@@ -552,31 +569,58 @@ impl<M: Format> ProtocolHalf<M> {
             return Ok(SmallPayload::payload(&mut self.scratch));
         };
 
-        let boundary = self.boundary;
-        let payload = boundary
-            .call(|| self.encode_command(command, version, syntax))
-            .ok_or(WriteError::Panicked)?;
-        Ok(payload?.unwrap_or_else(|| write.undecodable()))
+        let start = self.scratch.len();
+        self.encode_command(command, version, syntax)?;
+        let payload = SmallPayload::payload(&mut self.scratch);
+        Ok(if self.is_decodable(syntax, &payload, start)? { payload } else { write.undecodable() })
     }
 
-    /// Completes the payload in `scratch`. Returns `None` if the replicas could not decode it.
+    /// Fails while it is uncertain under which rules a session's command would be applied.
+    fn check_rules_known(&self) -> Result<(), WriteError> {
+        if !self.rules.holds_commands(self.node.term()) {
+            return Ok(());
+        }
+        let refusal = self.node.refusal().map(WriteError::Node);
+        Err(refusal.unwrap_or(WriteError::VersionUnknown { needs: self.version }))
+    }
+
+    /// Returns the application version and the syntax of the next entry.
+    fn next_encoding(&self) -> (u32, Syntax) {
+        let (rules, version) = self.rules.next(self.node.term());
+        let version = version.max(self.version);
+        (version, syntax_of(rules, M::ENCODING, version))
+    }
+
+    /// Appends `command` to `scratch`.
+    #[inline]
     fn encode_command(
         &mut self,
         command: &M::Command,
         version: u32,
         syntax: Syntax,
-    ) -> Result<Option<Bytes>, WriteError> {
-        let needs = M::needs(command);
-        if needs > version {
-            return Err(self.version_error(needs, version));
-        }
+    ) -> Result<(), WriteError> {
+        let boundary = self.boundary;
+        let encode = || {
+            let needs = M::needs(command);
+            if needs > version {
+                return Err(self.version_error(needs, version));
+            }
+            M::write_command_in(syntax, command, &mut self.scratch).map_err(WriteError::Format)
+        };
+        boundary.call(encode).ok_or(WriteError::Panicked)?
+    }
 
-        let start = self.scratch.len();
-        M::write_command_in(syntax, command, &mut self.scratch).map_err(WriteError::Format)?;
-        let payload = SmallPayload::payload(&mut self.scratch);
-
-        let check = M::check_command_in(syntax, &mut Reader::copying_from(&payload, start));
-        Ok(check.is_ok().then_some(payload))
+    /// Returns whether the replicas can decode the command that begins at `start` in `payload`.
+    #[inline]
+    fn is_decodable(
+        &self,
+        syntax: Syntax,
+        payload: &Bytes,
+        start: usize,
+    ) -> Result<bool, WriteError> {
+        let check =
+            || M::check_command_in(syntax, &mut Reader::copying_from(payload, start)).is_ok();
+        self.boundary.call(check).ok_or(WriteError::Panicked)
     }
 
     /// Returns whether this node leads, and has applied all entries of earlier terms.
@@ -597,6 +641,100 @@ impl<M: Format> ProtocolHalf<M> {
         } else {
             WriteError::VersionUnknown { needs }
         }
+    }
+}
+
+/// Batches of commands.
+impl<M: Format> ProtocolHalf<M> {
+    /// Proposes the commands of a [`Write::Batch`] in order, up to the first one that is rejected.
+    /// Returns the error of that command if it is the first of all.
+    pub(crate) fn write_batch(
+        &mut self,
+        now: Instant,
+        session: SessionId,
+        serial: u64,
+        acknowledged: u64,
+        commands: &[M::Command],
+    ) -> Result<ProposedBatch, WriteError> {
+        self.now = self.now.max(now);
+        if let Some(refusal) = self.node.refusal() {
+            return Err(refusal.into());
+        }
+        self.check_rules_known()?;
+
+        let session = if self.is_inherited(session) { NO_SESSION } else { session };
+        let head = |offset| {
+            let serial = serial.saturating_add(offset);
+            Write::InSession { session, serial, acknowledged, command: () }
+        };
+        let mut batch = ProposedBatch {
+            first: Ticket(0),
+            count: 0,
+            window: self.window,
+            is_rest_unknown: false,
+        };
+
+        match self.propose_commands(now, head, commands, &mut batch) {
+            _ if batch.count > 0 || batch.is_rest_unknown => Ok(batch),
+            Err(error) => Err(error),
+            Ok(()) => Err(WriteError::Format(FormatError::Unsupported)), // The batch is empty.
+        }
+    }
+
+    /// Proposes `commands` as slices of a few buffers, and counts them in `batch`. `head` returns the
+    /// write for the command at an offset.
+    fn propose_commands(
+        &mut self,
+        now: Instant,
+        head: impl Fn(u64) -> Write<()>,
+        commands: &[M::Command],
+        batch: &mut ProposedBatch,
+    ) -> Result<(), WriteError> {
+        let (version, syntax) = self.next_encoding();
+        // For each payload in the buffer: its range, and the offset of its command in that range.
+        let mut payloads = Vec::with_capacity(commands.len());
+        let mut commands = (0..).zip(commands).peekable();
+        let mut encoded = Ok(());
+
+        while encoded.is_ok() && commands.peek().is_some() {
+            self.scratch.clear();
+            self.scratch.reserve(payloads.capacity().saturating_mul(SMALL_PAYLOAD_BYTES));
+            while self.scratch.len() < BATCH_BUFFER_BYTES
+                && let Some((offset, command)) = commands.next()
+            {
+                let start = self.scratch.len();
+                head(offset).encode_head(syntax, marker_at::<M>(version), &mut self.scratch);
+                let head_bytes = self.scratch.len().saturating_sub(start);
+
+                encoded = self.encode_command(command, version, syntax);
+                if encoded.is_err() {
+                    self.scratch.truncate(start);
+                    break;
+                }
+                payloads.push((start..self.scratch.len(), head_bytes));
+            }
+
+            // The buffer is given away, because each of many groups would otherwise keep a large one.
+            let buffer = Bytes::from(core::mem::take(&mut self.scratch).into_boxed_slice());
+            for (range, head_bytes) in payloads.drain(..) {
+                let mut payload = buffer.slice(range);
+                if !self.is_decodable(syntax, &payload, head_bytes)? {
+                    payload = head(batch.count).undecodable();
+                }
+
+                let ticket = self.node.propose(now, payload)?;
+                if batch.count == 0 {
+                    batch.first = ticket;
+                }
+                // A deferred command gets another ticket later, so only a retry learns its response.
+                if ticket.is_deferred() || ticket.0 != batch.first.0.saturating_add(batch.count) {
+                    batch.is_rest_unknown = true;
+                    return Ok(());
+                }
+                batch.count = batch.count.saturating_add(1);
+            }
+        }
+        encoded
     }
 }
 

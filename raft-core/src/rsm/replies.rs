@@ -127,7 +127,19 @@ impl Replies {
 
     #[inline]
     pub(super) fn contains(&self, serial: u64) -> bool {
-        !self.is_newest(serial) && self.get(serial).is_some()
+        !self.is_newest(serial) && self.position(serial).is_some()
+    }
+
+    #[cold]
+    fn position(&self, serial: u64) -> Option<usize> {
+        self.cached.binary_search_by_key(&serial, |(other, _)| *other).ok()
+    }
+
+    /// Returns the offset in `bytes` of the reply at position `at`. Retries concern recent writes, so
+    /// this counts from the end.
+    fn offset(&self, at: usize) -> usize {
+        let later = self.cached.range(at..).map(|(_, cached)| cached.len());
+        later.fold(self.bytes.len(), usize::saturating_sub)
     }
 
     /// Iterates over the serials, each with its result and its encoded reply, if any.
@@ -140,7 +152,9 @@ impl Replies {
 
     #[cold]
     fn get(&self, serial: u64) -> Option<(CachedReply, &[u8])> {
-        self.iter().find(|(other, ..)| *other == serial).map(|(_, cached, bytes)| (cached, bytes))
+        let at = self.position(serial)?;
+        let (_, cached) = *self.cached.get(at)?;
+        Some((cached, self.bytes.get(self.offset(at)..)?.get(..cached.len())?))
     }
 
     /// Returns the response to a retry of the write `serial`, or `None` if the write is new.
@@ -208,8 +222,7 @@ impl Replies {
     #[cold]
     pub(super) fn insert(&mut self, serial: u64, cached: CachedReply, bytes: &[u8]) {
         let at = self.cached.partition_point(|(other, _)| *other < serial);
-        let later = self.cached.range(at..).map(|(_, cached)| cached.len());
-        let offset = later.fold(self.bytes.len(), usize::saturating_sub);
+        let offset = self.offset(at);
         self.bytes.splice(offset..offset, bytes.iter().copied());
         self.cached.insert(at, (serial, cached));
     }

@@ -99,6 +99,26 @@ impl<R> Response<R> {
             _ => None,
         }
     }
+
+    /// Returns this response with a converted reply, or [`Response::ReplyLost`] if `convert` fails.
+    #[doc(hidden)]
+    #[inline]
+    pub fn convert<S>(&self, convert: impl FnOnce(&R) -> Option<S>) -> Response<S> {
+        let lost = Response::ReplyLost { digest: 0 };
+        match *self {
+            Self::Reply(ref reply) => convert(reply).map_or(lost, Response::Reply),
+            Self::Replayed(ref reply) => convert(reply).map_or(lost, Response::Replayed),
+            Self::ReplyLost { digest } => Response::ReplyLost { digest },
+            Self::Opened { session, ttl_ns, window } => {
+                Response::Opened { session, ttl_ns, window }
+            }
+            Self::KeptAlive => Response::KeptAlive,
+            Self::Closed { was_live } => Response::Closed { was_live },
+            Self::Set => Response::Set,
+            Self::Skipped => Response::Skipped,
+            Self::Refused(refusal) => Response::Refused(refusal),
+        }
+    }
 }
 
 impl fmt::Display for Refusal {

@@ -6,7 +6,7 @@
 //!
 //! - Each call of the state machine has an index of its own.
 //! - An [implicit session](super::implicit_nonce) owns nothing.
-//! - A session caches replies of any size.
+//! - A session caches replies of any size, and may have 4,096 writes in flight.
 //! - CBOR has the syntax [`Syntax::Cbor`].
 
 use bytes::Bytes;

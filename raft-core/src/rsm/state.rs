@@ -282,6 +282,7 @@ impl<M: Format> State<M> {
                 Ok(Response::Set)
             }
             Write::SetLimits(limits) => self.set_limits(limits),
+            Write::Batch { .. } => Err(Refusal::Malformed), // No record is read as a batch.
             Write::SetAddresses(addresses) => {
                 self.addresses = Arc::new(addresses);
                 Ok(Response::Set)

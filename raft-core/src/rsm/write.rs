@@ -87,6 +87,61 @@ pub enum Write<C> {
         /// [`SessionClient`](crate::client::SessionClient) show whose session it is.
         acknowledged: u64,
     },
+    /// Executes several commands within a session, each like a [`Write::InSession`] and in a log entry
+    /// of its own. A batch is not atomic.
+    ///
+    /// Only a [`RequestHandler`](crate::client::RequestHandler) accepts this write, and only since
+    /// release 0.3.0. [`Write::command`] returns `None` for it.
+    Batch {
+        /// The session that the commands belong to.
+        session: SessionId,
+        /// The serial of the first command. The others follow without a gap.
+        serial: u64,
+        /// As in [`Write::InSession`].
+        acknowledged: u64,
+        /// From 1 to [`BATCH_COMMANDS_MAX`] commands.
+        #[cfg_attr(
+            feature = "serde",
+            serde(
+                deserialize_with = "read_batch",
+                bound(deserialize = "C: serde::Deserialize<'de>")
+            )
+        )]
+        commands: Vec<C>,
+    },
+}
+
+/// The most commands in a [`Write::Batch`].
+pub const BATCH_COMMANDS_MAX: usize = 1_024;
+
+/// Decodes the commands of a batch. A command may take no bytes, so the input does not bound their number.
+#[cfg(feature = "serde")]
+fn read_batch<'de, C: serde::Deserialize<'de>, D: serde::Deserializer<'de>>(
+    from: D,
+) -> Result<Vec<C>, D::Error> {
+    use serde::de::{Error, SeqAccess, Visitor};
+
+    struct Commands<C>(Vec<C>);
+
+    impl<'de, C: serde::Deserialize<'de>> Visitor<'de> for Commands<C> {
+        type Value = Vec<C>;
+
+        fn expecting(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+            write!(f, "at most {BATCH_COMMANDS_MAX} commands")
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(mut self, mut all: A) -> Result<Vec<C>, A::Error> {
+            while let Some(command) = all.next_element()? {
+                self.0.push(command);
+                if self.0.len() > BATCH_COMMANDS_MAX {
+                    return Err(Error::invalid_length(self.0.len(), &self));
+                }
+            }
+            Ok(self.0)
+        }
+    }
+
+    from.deserialize_seq(Commands(Vec::new()))
 }
 
 /// The maximum size of an encoded address book.
@@ -116,7 +171,7 @@ const UNDECODABLE: u32 = u32::MAX - 1;
 const TOMBSTONE: u32 = u32::MAX;
 
 impl<C> Write<C> {
-    /// Returns the state machine command in this write, or `None` if the write has none.
+    /// Returns the state machine command in this write, or `None` for a batch or a write without one.
     #[must_use]
     pub const fn command(&self) -> Option<&C> {
         match self {
@@ -125,10 +180,10 @@ impl<C> Write<C> {
         }
     }
 
-    /// Converts the command, if the write has one.
+    /// Converts the commands, if the write has any.
     pub(crate) fn try_map<D, E>(
         self,
-        command: impl FnOnce(C) -> Result<D, E>,
+        mut command: impl FnMut(C) -> Result<D, E>,
     ) -> Result<Write<D>, E> {
         Ok(match self {
             Self::Run(old) => Write::Run(command(old)?),
@@ -142,6 +197,13 @@ impl<C> Write<C> {
             Self::SetLimits(limits) => Write::SetLimits(limits),
             Self::SetAddresses(book) => Write::SetAddresses(book),
             Self::CloseOwn { session, acknowledged } => Write::CloseOwn { session, acknowledged },
+            Self::Batch { session, serial, acknowledged, commands: old } => {
+                let mut commands = Vec::with_capacity(old.len());
+                for old in old {
+                    commands.push(command(old)?);
+                }
+                Write::Batch { session, serial, acknowledged, commands }
+            }
         })
     }
 
@@ -188,6 +250,8 @@ impl<C> Write<C> {
                 session.write(out);
                 acknowledged.write(out);
             }
+            // Each command of a batch has a payload of its own.
+            Self::Batch { .. } => {}
         }
 
         if self.command().is_some() {

@@ -34,7 +34,12 @@ impl<M: Format, C: Clone> Server<M, C> {
         tag: Tag,
         mut request: Request<M::Command, M::Query>,
     ) {
-        increment(&mut self.counters.requests);
+        // The metric does not depend on how clients gather their commands.
+        let count = match &request {
+            Request::Write(Write::Batch { commands, .. }) => commands.len(),
+            _ => 1,
+        };
+        self.counters.requests = self.counters.requests.saturating_add(count as u64);
 
         // A client's instants are of its own clock. The client enforces the deadline itself.
         if let Request::Read(how, _) = &mut request {

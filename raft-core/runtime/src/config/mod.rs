@@ -22,7 +22,7 @@ use tokio::runtime;
 use crate::{
     LogFormat, LogLevel, Replicated,
     boundary::contain,
-    engine::{Observer, ServerSettings, Settings, command_of},
+    engine::{Observer, ServerSettings, Settings, commands_of},
     store::{Fs, Memory, MemoryFs, OpenStore, StorageOptions},
     transport::{Listener, LocalUsers, Tcp, Transport},
 };
@@ -225,8 +225,8 @@ impl Config {
     pub fn administrative<M: Replicated>(mut self, test: fn(&M::Command) -> bool) -> Self {
         self.server.is_administrative = Some(Box::new(move |frame| {
             // The server rejects a frame that cannot be decoded when it decodes the frame again.
-            let Some(command) = command_of::<M>(frame) else { return false };
-            contain(|| test(&command)).unwrap_or(true)
+            // A client sends each command of a forbidden batch again on its own.
+            contain(|| commands_of::<M>(frame).iter().any(test)).unwrap_or(true)
         }));
         self
     }

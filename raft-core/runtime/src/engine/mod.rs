@@ -45,7 +45,7 @@ pub(crate) use self::{
         GroupRecord, Replaced, name_of_group, recorded_addresses, recorded_for_group,
         recorded_incarnations, recorded_types,
     },
-    network::typed::command_of,
+    network::typed::commands_of,
     settings::{cluster_of_hosts, group_of},
 };
 pub(crate) use self::{client::NewChannel, host::NewReplica, runtime::RuntimeRequest};
@@ -165,14 +165,12 @@ impl Engine {
         let doorbell = Arc::new(Doorbell::default());
         let (end, stopped) = feed();
         let requests = Arc::new(Mailbox::new(Arc::clone(&doorbell)));
-        let calls = Arc::new(Mailbox::new(Arc::clone(&doorbell)));
-        let port = Port::owning(Arc::clone(&requests), stopped);
-        let node = server.as_ref().map(|(id, _)| *id);
+        let link = Link::new(&doorbell, Port::owning(Arc::clone(&requests), stopped), server);
 
         let engine = Self {
             network: Network::new(settings),
             host: None,
-            client: Client::new(settings, node, Arc::clone(&calls), loopback, random),
+            client: Client::new(settings, &link, loopback, random),
             join: None,
             catalogue_start: None,
             requests,
@@ -191,7 +189,7 @@ impl Engine {
                 ),
             },
         };
-        (engine, Link { mailbox: calls, port, server })
+        (engine, link)
     }
 
     /// Returns the server's Raft node, or `None` for a client.

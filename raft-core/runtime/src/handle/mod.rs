@@ -65,6 +65,8 @@ impl<M: Replicated> Handle<M> {
     /// If the call fails, the command was not applied and never will be, unless the error is
     /// [`Unknown`](crate::Error::Unknown) or [`ReplyLost`](crate::Error::ReplyLost).
     ///
+    /// Concurrent writes share their requests, but each has its own log entry, timeout and result.
+    ///
     /// The command runs in a session that the handle closes when it is unused. To own a lock or
     /// other ephemeral data, use [`Handle::session`].
     pub fn write(&self, command: M::Command) -> Call<M::Reply> {
@@ -73,11 +75,9 @@ impl<M: Replicated> Handle<M> {
 
     fn write_in(&self, session: Option<u64>, command: M::Command) -> Call<M::Reply> {
         let inner = Arc::clone(&self.0);
-        Call::new(move |options| {
-            Pending::submit(inner, Effect::Possible, |inner, reply| {
-                let timeout = options.timeout;
-                inner.mailbox.push(Request::Write { session, command, timeout, reply })
-            })
+        Call::new(move |options| match inner.writes.push(session, command, options.timeout) {
+            Ok(place) => Pending::Write(place, inner),
+            Err(error) => Pending::Failed(error),
         })
     }
 

@@ -8,7 +8,7 @@ use super::{Handle, Runtime};
 use crate::{
     Replicated, Result,
     engine::{Engine, Entropy, ServerSettings, Settings},
-    request::{link::Link, mailbox::Mailbox},
+    request::link::Link,
     store::Storage,
 };
 
@@ -66,12 +66,8 @@ impl Engine {
     }
 
     fn with_runtime<M: Replicated>(mut self, hosts: Link<M>) -> (Self, Handle<M>, Runtime) {
-        let administration = Link {
-            // A `Runtime` only administers the group of all hosts, so nothing reads this mailbox.
-            mailbox: Arc::new(Mailbox::new(Arc::default())),
-            port: hosts.port.clone(),
-            server: hosts.server.clone(),
-        };
+        // A `Runtime` only administers the group of all hosts, so nothing reads the queues of this link.
+        let administration = Link::new(&Arc::default(), hosts.port.clone(), hosts.server.clone());
         let runtime = Runtime::new(Handle::new(administration), self.accept_runtime_requests());
         (self, Handle::new(hosts), runtime)
     }

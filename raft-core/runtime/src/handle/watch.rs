@@ -114,8 +114,7 @@ mod tests {
     fn dropped_watches_and_subscriptions_do_not_pile_up_at_a_stalled_engine() {
         let (_running, stopped) = feed();
         let port = Port::owning(Arc::new(Mailbox::new(Arc::default())), stopped);
-        let mailbox = Arc::new(Mailbox::new(Arc::default()));
-        let handle = Handle::<Stateless>::new(Link { mailbox, port, server: None });
+        let handle = Handle::<Stateless>::new(Link::new(&Arc::default(), port, None));
 
         for _ in 0..CALLS_MAX {
             drop(handle.watch(()));

@@ -13,7 +13,7 @@ use std::{
 use futures_channel::oneshot;
 use raft_core::{Instant, ReadLevel};
 
-use super::blocking;
+use super::{blocking, replies::Place};
 use crate::{Error, Result, util::nanos};
 
 /// The channel on which an engine completes a call.
@@ -67,6 +67,8 @@ pub(crate) enum Effect {
 pub(crate) enum Pending<T> {
     /// The engine holds the [`Reply`]. The last field keeps the engine running.
     Reply(oneshot::Receiver<Result<T>>, Effect, Arc<dyn Owner>),
+    /// A write in a batch. The last field keeps the engine running.
+    Write(Place<T>, Arc<dyn Owner>),
     Future(Pin<Box<dyn Future<Output = Result<T>> + Send>>),
     Failed(Error),
 }
@@ -99,27 +101,30 @@ impl<T> Future for Pending<T> {
     type Output = Result<T>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<T>> {
-        match self.get_mut() {
+        let (polled, effect, owner) = match self.get_mut() {
             Self::Reply(receiver, effect, owner) => {
-                let error = match Pin::new(receiver).poll(context) {
-                    Poll::Ready(Ok(result)) => return Poll::Ready(result),
-                    Poll::Ready(Err(_canceled)) => Error::Stopped,
-                    Poll::Pending => {
-                        // The call may have started before its thread began to wait.
-                        blocking::note_effect(*effect);
-                        let Err(error) = owner.note_call() else { return Poll::Pending };
-                        error
-                    }
-                };
-
-                Poll::Ready(Err(match effect {
-                    Effect::None => error,
-                    Effect::Possible => Error::Unknown(error.to_string()),
-                }))
+                (Pin::new(receiver).poll(context).map(Result::ok), *effect, owner)
             }
-            Self::Future(future) => future.as_mut().poll(context),
-            Self::Failed(error) => Poll::Ready(Err(error.clone())),
-        }
+            Self::Write(place, owner) => (place.poll(context.waker()), Effect::Possible, owner),
+            Self::Future(future) => return future.as_mut().poll(context),
+            Self::Failed(error) => return Poll::Ready(Err(error.clone())),
+        };
+
+        let error = match polled {
+            Poll::Ready(Some(result)) => return Poll::Ready(result),
+            Poll::Ready(None) => Error::Stopped,
+            Poll::Pending => {
+                // The call may have started before its thread began to wait.
+                blocking::note_effect(effect);
+                let Err(error) = owner.note_call() else { return Poll::Pending };
+                error
+            }
+        };
+
+        Poll::Ready(Err(match effect {
+            Effect::None => error,
+            Effect::Possible => Error::Unknown(error.to_string()),
+        }))
     }
 }
 

@@ -27,7 +27,7 @@ pub(crate) struct Doorbell {
 }
 
 impl Doorbell {
-    fn note_call(&self) -> Result<()> {
+    pub(super) fn note_call(&self) -> Result<()> {
         self.runner.get().map_or(Ok(()), Runner::note_call)
     }
 

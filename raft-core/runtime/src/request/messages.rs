@@ -20,16 +20,9 @@ use super::{
 };
 use crate::Result;
 
-/// A request that involves the types of the state machine. A `key` is chosen by the handle, and is
-/// unique among that handle and its clones.
+/// A request that involves the types of the state machine, except a write. A `key` is chosen by the
+/// handle, and is unique among that handle and its clones.
 pub(crate) enum Request<M: Machine> {
-    /// Applies a command in the explicit session with this key, or in an implicit session.
-    Write {
-        session: Option<u64>,
-        command: M::Command,
-        timeout: Timeout,
-        reply: Reply<M::Reply>,
-    },
     Read {
         query: M::Query,
         level: ReadLevel,

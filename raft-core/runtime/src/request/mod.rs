@@ -15,6 +15,7 @@ pub(crate) mod mailbox;
 pub(crate) mod messages;
 pub(crate) mod page;
 pub(crate) mod port;
+pub(crate) mod replies;
 pub(crate) mod retries;
 pub(crate) mod simulated;
 pub(crate) mod status;
@@ -25,3 +26,4 @@ pub(crate) mod virtual_time;
     expect(dead_code, unreachable_pub, reason = "only sockets need it")
 )]
 pub(crate) mod web;
+pub(crate) mod writes;

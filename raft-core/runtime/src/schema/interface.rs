@@ -24,6 +24,8 @@ pub(crate) struct Interface {
     answer: Shape,
     /// Whether the program reads [`Syntax::Cbor`], which release 0.2.0 does not.
     reads_cbor: bool,
+    /// Whether the program accepts a batch of commands in one request, which release 0.2.0 does not.
+    takes_batches: bool,
 }
 
 /// The terms on which a client uses a server.
@@ -34,6 +36,7 @@ pub(crate) struct Agreement {
     pub(crate) encoding: Syntax,
     pub(crate) write_conflict: Option<String>,
     pub(crate) read_conflict: Option<String>,
+    pub(crate) takes_batches: bool,
 }
 
 impl Interface {
@@ -48,6 +51,7 @@ impl Interface {
                 query: shape_of::<M::Query>(),
                 answer: shape_of::<M::Answer>(),
                 reads_cbor: true,
+                takes_batches: true,
             };
             // A client of release 0.2.0 names the id 0 in order to ask for the interface.
             interface.id = digest(&interface) | 1;
@@ -88,7 +92,13 @@ impl Interface {
         if is_same_version {
             self.compare(server, cbor, Shape::difference_from)
         } else {
-            Agreement { id: server.id, encoding: cbor, write_conflict: None, read_conflict: None }
+            Agreement {
+                id: server.id,
+                encoding: cbor,
+                write_conflict: None,
+                read_conflict: None,
+                takes_batches: server.takes_batches,
+            }
         }
     }
 
@@ -105,6 +115,29 @@ impl Interface {
             .or_else(|| conflict("`Reply`", &self.reply, &server.reply));
         let read_conflict = conflict("`Query`", &self.query, &server.query)
             .or_else(|| conflict("`Answer`", &self.answer, &server.answer));
-        Agreement { id: server.id, encoding, write_conflict, read_conflict }
+        Agreement {
+            id: server.id,
+            encoding,
+            write_conflict,
+            read_conflict,
+            takes_batches: server.takes_batches,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machines::Counter;
+
+    #[test]
+    fn a_server_of_0_2_0_gets_no_batches() {
+        let own = Interface::of::<Counter>();
+        let encoded = own.encode(1 << 20);
+        let takes_batches =
+            |bytes| own.agree_with(&Interface::decode(bytes).unwrap()).takes_batches;
+
+        assert!(takes_batches(&encoded));
+        assert!(!takes_batches(&encoded[..encoded.len() - 2]), "0.2.0 lacks the last two fields");
     }
 }

@@ -5,6 +5,9 @@
 //! acknowledged without a reply only if it never left or if it blocks the window; replicas then
 //! reject all further copies of it. Thesis §6.3.
 //!
+//! The commands of a batch share one request, whose retry repeats them all. The group replays those that
+//! have run, for example before a change of leader, and runs the others.
+//!
 //! When a session ends, its locks and keys go to other clients, so its own client must notice the
 //! end first. The cluster measures the time to live from when it received a request, with a clock
 //! that never runs fast. The client measures it from when it sent that request, which is earlier,
@@ -104,6 +107,8 @@ pub struct SessionClient<M: Machine, K> {
     /// Whether the session is closed with [`Write::CloseOwn`].
     closes_with_proof: bool,
     writes: Writes<M::Command, K>,
+    /// Whether further writes wait for the transport.
+    is_congested: bool,
     /// Watches that the leader may still hold although they have ended here.
     cancelled: VecDeque<u64>,
     unwatch_calls: usize,
@@ -163,6 +168,7 @@ where
             needs_confirmation: false,
             closes_with_proof: false,
             writes: Writes::new(numbering_base(nonce)),
+            is_congested: false,
             cancelled: VecDeque::new(),
             unwatch_calls: 0,
             queued_watches: Vec::new(),
@@ -303,7 +309,7 @@ where
             return;
         }
 
-        let is_write = matches!(answer, Answer::Written(_));
+        let is_write = matches!(answer, Answer::Written(_) | Answer::Batch { .. });
         self.calls.answer(now, tag, answer);
 
         // Only the leader answers writes, so watches registered on any other node are lost.
@@ -456,7 +462,7 @@ where
         self.send_lifecycle(Purpose::KeepAlive, Write::KeepAlive { session, acknowledged });
     }
 
-    const fn close_request(&self, session: SessionId) -> Write<M::Command> {
+    fn close_request(&self, session: SessionId) -> Write<M::Command> {
         if self.closes_with_proof {
             Write::CloseOwn { session, acknowledged: self.writes.acknowledged() }
         } else {
@@ -522,13 +528,17 @@ where
             self.lifecycle_call = None;
         }
 
+        let batch = self.calls.take_returned(call);
         match self.purposes.remove(&call) {
             Some(Purpose::Sessionless(Some(caller))) => self.complete(caller, result),
             Some(Purpose::Watch { number, caller }) => {
                 self.on_watch_done(call, number, caller, result)
             }
             Some(Purpose::Unwatch) => self.unwatch_calls = self.unwatch_calls.saturating_sub(1),
-            Some(Purpose::Write { serial }) => self.on_write_done(serial, result),
+            Some(Purpose::Write { serial }) => match batch {
+                Some(batch) => self.on_batch_done(serial, batch, result),
+                None => self.on_write_done(serial, result),
+            },
             Some(Purpose::Open) => self.on_open_done(result),
             Some(Purpose::Close) => self.end(SessionEnd::Closed),
             Some(Purpose::CheckWatches) => self.on_check_done(result),
@@ -608,14 +618,18 @@ where
 fn renewed_session<R, A>(result: &Result<Answer<R, A>, Failure>) -> bool {
     match result {
         Ok(Answer::Written(response)) => !matches!(response, Response::Skipped),
+        Ok(Answer::Batch { responses, .. }) => {
+            responses.iter().any(|response| !matches!(response, Response::Skipped))
+        }
         _ => false,
     }
 }
 
 /// Returns whether the result says that the session has ended or does not exist.
 fn ends_session<R, A>(result: &Result<Answer<R, A>, Failure>) -> bool {
-    matches!(
-        result,
-        Ok(Answer::Written(Response::Refused(Refusal::SessionEnded | Refusal::NoSuchSession)))
-    )
+    matches!(result, Ok(Answer::Written(response)) if lacks_session(response))
+}
+
+const fn lacks_session<R>(response: &Response<R>) -> bool {
+    matches!(response, Response::Refused(Refusal::SessionEnded | Refusal::NoSuchSession))
 }

@@ -169,6 +169,7 @@ impl<M: Format> MachineHalf<M> {
                 .as_ref()
                 .map(|_| StoppedAt { index: index.next(), may_be_poisoned }),
             version: *version,
+            window: self.state.limits.window,
             rules: self.state.rules.as_ref().map(Rules::summary),
             clock: *clock,
             expires_in: self.state.wait_ns(),

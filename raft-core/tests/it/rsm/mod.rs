@@ -2,7 +2,8 @@
 
 pub(crate) mod addresses;
 pub(crate) mod applications;
-pub(crate) mod client_bounds;
+pub(crate) mod batches;
+mod client_bounds;
 pub(crate) mod client_guarantees;
 pub(crate) mod clients;
 pub(crate) mod decoding;

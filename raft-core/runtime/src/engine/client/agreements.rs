@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use raft_core::{
     NodeId,
     client::{Never, Request, Tag},
-    rsm::Syntax,
+    rsm::{Syntax, Write},
 };
 
 use super::{context::Context, links::Sender};
@@ -17,12 +17,27 @@ use crate::{
     engine::{
         ConnectionId,
         network::{
+            batch,
             frame::HEADER_BYTES,
             typed::{self, RequestOf, Stamp},
         },
     },
     schema::{Agreement, Interface},
 };
+
+/// The reason why a request was not sent.
+pub(super) enum NotSent {
+    /// The server could never accept the request.
+    Never(Never),
+    /// The request is a batch, of which the server can take only this many commands at a time.
+    TooManyCommands(usize),
+}
+
+impl From<Never> for NotSent {
+    fn from(never: Never) -> Self {
+        Self::Never(never)
+    }
+}
 
 pub(super) struct Agreements {
     own: Arc<Interface>,
@@ -59,14 +74,14 @@ impl Agreements {
         stated.map_or(self.assumed.encoding, |stated| stated.agreement.encoding)
     }
 
-    /// Encodes and sends a request, or returns the reason why the server could never accept it.
+    /// Encodes and sends a request.
     pub(super) fn send<M: Replicated>(
         &mut self,
         context: &mut Context<'_>,
         to: NodeId,
         tag: Tag,
         request: &RequestOf<M>,
-    ) -> Result<(), Never> {
+    ) -> Result<(), NotSent> {
         if let Some(stated) = self.stated.get(&to)
             && stated.connection != context.links.connection(to)
         {
@@ -75,19 +90,34 @@ impl Agreements {
 
         let agreement = self.stated.get(&to).map_or(&self.assumed, |stated| &stated.agreement);
         let conflict = match request {
+            Request::Write(Write::Batch { .. }) if !agreement.takes_batches => {
+                return Err(NotSent::TooManyCommands(1));
+            }
+            Request::Write(Write::Batch { .. }) => agreement.write_conflict.as_ref(),
             Request::Write(write) => write.command().and(agreement.write_conflict.as_ref()),
             Request::Read(..) | Request::Watch(..) => agreement.read_conflict.as_ref(),
             _ => None,
         };
         if let Some(conflict) = conflict {
-            return Err(Never::Incompatible(conflict.clone()));
+            return Err(Never::Incompatible(conflict.clone()).into());
         }
 
-        let mut frame = Vec::new();
         let is_own = agreement.id == self.own.id;
         let stamp = Stamp { interface: agreement.id, encoding: agreement.encoding, is_own };
-        typed::encode_request(tag, request, stamp, &mut frame)?;
-        check_size(request, &frame, context.links.frame_bytes_max(to))?;
+        let bytes_max = context.links.frame_bytes_max(to);
+
+        let mut frame = Vec::new();
+        if let Request::Write(Write::Batch { session, serial, acknowledged, ref commands }) =
+            *request
+        {
+            let head =
+                Write::Batch { session, serial, acknowledged, commands: vec![(); commands.len()] };
+            frame = batch::encode_request(tag, head, commands, stamp, bytes_max)
+                .map_err(NotSent::TooManyCommands)?;
+        } else {
+            typed::encode_request(tag, request, stamp, &mut frame)?;
+            check_size(request, &frame, bytes_max)?;
+        }
         context.send_frame(to, Sender::Call(tag), frame);
         Ok(())
     }

@@ -5,13 +5,13 @@ use std::{mem, sync::Arc};
 use bytes::BytesMut;
 use raft_core::{
     Instant, NodeId, ReadLevel, ReadRequest,
-    client::{self, Answer, Never, Tag},
+    client::{self, Answer, Tag},
 };
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 use super::{
-    agreements::Agreements,
+    agreements::{Agreements, NotSent},
     context::Context,
     links::Links,
     rejection::Rejection,
@@ -25,10 +25,7 @@ use crate::{
         network::{Failure, typed},
     },
     request::{
-        call::{Reply, complete},
-        feed::FeedSender,
-        mailbox::Mailbox,
-        messages::Request,
+        call::Reply, feed::FeedSender, mailbox::Mailbox, messages::Request, writes::WriteQueue,
     },
     schema::Interface,
     util::{earliest, lock},
@@ -125,7 +122,7 @@ fn read_result<R, A>(answer: Answer<R, A>) -> Result<A> {
 
 impl<M: Replicated> TypedCalls<M> {
     pub(super) fn new(
-        mailbox: Arc<Mailbox<Request<M>>>,
+        (mailbox, writes): (Arc<Mailbox<Request<M>>>, Arc<WriteQueue<M>>),
         loopback: Loopback<M>,
         replica: Option<NodeId>,
         links: &Links,
@@ -146,7 +143,7 @@ impl<M: Replicated> TypedCalls<M> {
             agreements: Agreements::new::<M>(),
             rejection: Rejection::default(),
             stated: Vec::new(),
-            writer: Writer::new(session_ttl_ns, random),
+            writer: Writer::new(writes, session_ttl_ns, random),
             reads,
             local_reads,
             lease_reads: Vec::new(),
@@ -156,9 +153,6 @@ impl<M: Replicated> TypedCalls<M> {
 
     fn on_request(&mut self, context: &Context<'_>, request: Request<M>) {
         match request {
-            Request::Write { session, command, timeout, reply } => {
-                self.writer.write(session, command, context.deadline(timeout), reply);
-            }
             Request::Read { query, level, timeout, reply } => {
                 let request =
                     client::Request::Read(ReadRequest { level, ..ReadRequest::default() }, query);
@@ -250,7 +244,7 @@ impl<M: Replicated> Calls for TypedCalls<M> {
         }
 
         let mut send =
-            |context: &mut Context<'_>, to, tag, request: RequestOf<M>| -> Result<(), Never> {
+            |context: &mut Context<'_>, to, tag, request: RequestOf<M>| -> Result<(), NotSent> {
                 // A host declines the requests for a replica that it is still loading.
                 let is_full = !queues.is_served && queues.requests.len() >= LOADING_REQUESTS_MAX;
                 if self.replica != Some(to) || is_full && context.route.is_some() {
@@ -270,6 +264,11 @@ impl<M: Replicated> Calls for TypedCalls<M> {
             };
 
         self.writer.turn(context, &mut send);
+        let mut send =
+            |context: &mut Context<'_>, to, tag, request| match send(context, to, tag, request) {
+                Err(NotSent::Never(never)) => Err(never),
+                _ => Ok(()), // Only a batch can have too many commands.
+            };
         self.reads.turn(context, &mut send);
         if let Some(reads) = &mut self.local_reads {
             reads.turn(context, &mut send);
@@ -309,7 +308,7 @@ impl<M: Replicated> Calls for TypedCalls<M> {
             Failure::garbage("a response cannot be decoded; check the release of the server")
         })?;
 
-        let is_from_leader = matches!(answer, Answer::Written(_));
+        let is_from_leader = matches!(answer, Answer::Written(_) | Answer::Batch { .. });
         self.answer(now, tag, answer);
         Ok(is_from_leader)
     }
@@ -354,6 +353,7 @@ impl<M: Replicated> Calls for TypedCalls<M> {
         for request in self.mailbox.close() {
             self.on_request(context, request);
         }
+        self.writer.close_queue(context);
 
         !self.writer.has_writes()
             && self.lease_reads.is_empty()
@@ -369,14 +369,8 @@ impl<M: Replicated> Calls for TypedCalls<M> {
     }
 }
 
-/// Gives the writes that were never sent a definite result, even if the engine is dropped.
 impl<M: Replicated> Drop for TypedCalls<M> {
     fn drop(&mut self) {
-        for request in self.mailbox.close() {
-            if let Request::Write { reply, .. } = request {
-                complete(reply, Err(Error::Stopped));
-            }
-        }
-        self.writer.fail_backlog(&Error::Stopped);
+        self.mailbox.close();
     }
 }

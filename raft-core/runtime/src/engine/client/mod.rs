@@ -5,12 +5,14 @@
 
 mod agreements;
 mod backlog;
+mod batches;
 mod calls;
 mod channel;
 mod context;
 mod links;
 mod named;
 mod operator;
+mod pacer;
 mod rejection;
 mod search;
 mod sessionless;
@@ -45,10 +47,7 @@ use super::{
 };
 use crate::{
     Error, Replicated,
-    request::{
-        mailbox::Mailbox,
-        messages::{EngineRequest, Request},
-    },
+    request::{link::Link, messages::EngineRequest},
     util::earliest,
 };
 
@@ -62,17 +61,18 @@ pub(super) struct Client {
 impl Client {
     pub(super) fn new<M: Replicated>(
         settings: &Settings,
-        local: Option<NodeId>,
-        mailbox: Arc<Mailbox<Request<M>>>,
+        link: &Link<M>,
         loopback: Loopback<M>,
         random: ChaCha8Rng,
     ) -> Self {
+        let local = link.server.as_ref().map(|(id, _)| *id);
         let links = Links::new(settings, local);
+        let queues = (Arc::clone(&link.mailbox), Arc::clone(&link.writes));
         let mut for_groups = random.clone();
         for_groups.set_stream(1);
 
         let new_calls = |links: &Links, ttl_ns, random| {
-            Box::new(TypedCalls::new(mailbox, loopback, local, links, ttl_ns, random)) as _
+            Box::new(TypedCalls::new(queues, loopback, local, links, ttl_ns, random)) as _
         };
         let main = Channel::new(settings, &links, None, new_calls, random);
         Self { links, main, named: Named::new(settings, for_groups) }

@@ -72,18 +72,18 @@ impl NewChannel {
         let doorbell = Arc::new(Doorbell::default());
         let (end, stopped) = feed();
         let requests = Arc::new(Mailbox::new(Arc::clone(&doorbell)));
-        let mailbox = Arc::new(Mailbox::new(Arc::clone(&doorbell)));
 
         // A replica serves other hosts and clients, so it outlives its handle.
         let port = hosts.port.for_group(Arc::clone(&requests), stopped, !has_replica);
         let server = if has_replica { hosts.server.clone() } else { None };
-        let link = Link { mailbox: Arc::clone(&mailbox), port, server };
+        let link = Link::new(&doorbell, port, server);
+        let queues = (Arc::clone(&link.mailbox), Arc::clone(&link.writes));
 
         let loopback = Loopback::<M>::default();
         let own_loopback = Arc::clone(&loopback);
         let calls: NewCalls = Box::new(move |links, ttl_ns, random| {
             let replica = if has_replica { links.local() } else { None };
-            Box::new(TypedCalls::new(mailbox, own_loopback, replica, links, ttl_ns, random))
+            Box::new(TypedCalls::new(queues, own_loopback, replica, links, ttl_ns, random))
         });
 
         let shared = Shared { requests, doorbell, has_replica, end: Arc::new(end) };

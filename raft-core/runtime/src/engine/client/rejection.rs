@@ -33,6 +33,14 @@ impl Rejection {
                 Answer::Written(Response::Refused(Refusal::SessionEnded | Refusal::NoSuchSession)),
                 _,
             ) => Self::NoSession,
+            (Answer::Batch { responses, .. }, _)
+                if matches!(
+                    responses.as_slice(),
+                    [.., Response::Refused(Refusal::SessionEnded | Refusal::NoSuchSession)]
+                ) =>
+            {
+                Self::NoSession
+            }
             _ => Self::None,
         };
     }

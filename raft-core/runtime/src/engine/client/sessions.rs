@@ -17,10 +17,27 @@ use crate::request::{call::Reply, feed::EndSender};
 /// The recipient of the result of a session's request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Waiter {
-    /// A write, by the slot of its reply channel.
-    Write(usize),
+    Writes(Part),
     /// A watch, by its key.
     Watch(u64),
+}
+
+/// The commands from `start` up to `end` in the batch at `slot`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Part {
+    pub(super) slot: usize,
+    pub(super) start: usize,
+    pub(super) end: usize,
+}
+
+impl Waiter {
+    /// Keeps the first `count` commands of a batch, and returns the waiter for the others.
+    pub(super) const fn split_off(&mut self, count: usize) -> Self {
+        let Self::Writes(part) = self else { return *self };
+        let rest = Part { start: part.start + count, ..*part };
+        part.end = rest.start;
+        Self::Writes(rest)
+    }
 }
 
 pub(super) enum Purpose {
@@ -36,10 +53,9 @@ pub(super) enum Purpose {
 pub(super) struct Session<M: Machine> {
     pub(super) client: SessionClient<M, Waiter>,
     pub(super) purpose: Purpose,
-    /// The number of writes that the cluster lets the session have in flight, up to the writer's limit.
-    pub(super) window: usize,
     /// The time to live that the cluster has granted.
     pub(super) ttl_ns: u64,
+    /// The number of commands whose callers wait for a result.
     pub(super) writes: usize,
     /// The key of each watch in this session, by the number that the session has given it.
     pub(super) watches: BTreeMap<u64, u64>,
@@ -98,7 +114,6 @@ impl<M: Machine> Sessions<M> {
         let slot = self.all.insert(Session {
             client,
             purpose,
-            window: 1,
             ttl_ns: 0,
             writes: 0,
             watches: BTreeMap::new(),

@@ -1,63 +1,62 @@
 //! Writes, sessions and watches: everything of a handle that needs a session.
 //!
-//! A write waits in a backlog until a session has room for it. It then keeps that session and its
-//! serial number through all retries. The cluster limits the writes in flight per session, so a
-//! busy handle opens several implicit sessions.
+//! A batch of writes waits in a backlog until its session can send it. Its commands then keep that session
+//! and their serial numbers through all retries.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, iter, mem, sync::Arc};
 
 use raft_core::{
     Instant, NodeId,
-    client::{Answer, Failure, Never, SessionAction, SessionClient, SessionEnd, Tag},
+    client::{Answer, Failure, SessionAction, SessionClient, SessionEnd, Tag},
     rsm::{Response, implicit_nonce},
 };
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
-use slab::Slab;
 
 use super::{
+    agreements::NotSent,
     backlog::Backlog,
+    batches::{Batches, Submission, Unsent},
     context::Context,
+    pacer::Pacer,
     sessionless::{AnswerOf, RequestOf},
-    sessions::{Purpose, Session, Sessions, Waiter},
+    sessions::{Part, Purpose, Session, Sessions, Waiter},
     watches::{Registration, Watches},
 };
 use crate::{
     Error, Replicated, Result, boundary,
     request::{
-        call::{Reply, complete},
+        call::complete,
         messages::OpenSession,
+        writes::{Batch, WriteQueue},
     },
     util::{earliest, nanos},
 };
 
-/// The maximum number of implicit sessions that one channel has open or opening.
-const IMPLICIT_MAX: usize = 128;
-/// The number of writes in flight that a session is assumed to allow before it is open.
-const USUAL_WINDOW: usize = 64;
-/// The most writes in flight per session, even if the cluster allows more.
-const WINDOW_MAX: usize = 512;
-/// The number of writes that are sent before the connection is checked for congestion again.
-const BATCH_WRITES: usize = 16;
 /// The factor for the time to live of an implicit session after another one has expired. The log may be
 /// too slow for the keep-alives, and opening ever new sessions would then leave no room for writes.
 const LONG_TTL_FACTOR: u64 = 4;
 const NEVER: Instant = Instant(u64::MAX);
 
 pub(super) struct Writer<M: Replicated> {
+    queue: Arc<WriteQueue<M>>,
+    /// An empty buffer for the batches from `queue`.
+    inbox: Vec<Batch<M>>,
+    batches: Batches<M>,
+    pacer: Pacer<M::Reply>,
     sessions: Sessions<M>,
-    /// The implicit sessions that are open or opening, oldest first.
-    implicit: Vec<usize>,
+    /// The implicit session, while it is open or opening.
+    implicit: Option<usize>,
     /// The explicit sessions that have not ended, by key.
     explicit: BTreeMap<u64, usize>,
     /// The reason why each explicit session ended, until its handle is dropped.
     ended: BTreeMap<u64, SessionEnd>,
     to_open: Backlog<(u64, OpenSession)>,
-    backlog: Backlog<(M::Command, Reply<M::Reply>)>,
-    replies: Slab<Reply<M::Reply>>,
     pub(super) watches: Watches<M>,
     /// After the cluster has rejected an implicit session, when to try again. [`NEVER`] at a shutdown.
     reopen_at: Option<Instant>,
+    /// Whether a session has held back a write because a connection had too much to send.
+    awaits_room: bool,
     ttl_ns: u64,
     /// Whether the latest implicit session that has ended could not be opened or renewed in time.
     needs_long_ttl: bool,
@@ -65,44 +64,45 @@ pub(super) struct Writer<M: Replicated> {
 }
 
 impl<M: Replicated> Writer<M> {
-    pub(super) fn new(ttl_ns: u64, random: ChaCha8Rng) -> Self {
+    pub(super) fn new(queue: Arc<WriteQueue<M>>, ttl_ns: u64, random: ChaCha8Rng) -> Self {
         Self {
+            queue,
+            inbox: Vec::new(),
+            batches: Batches::new(),
+            pacer: Pacer::new(),
             sessions: Sessions::new(),
-            implicit: Vec::new(),
+            implicit: None,
             explicit: BTreeMap::new(),
             ended: BTreeMap::new(),
             to_open: Backlog::default(),
-            backlog: Backlog::default(),
-            replies: Slab::new(),
             watches: Watches::new(),
             reopen_at: None,
+            awaits_room: false,
             ttl_ns,
             needs_long_ttl: false,
             random,
         }
     }
 
-    /// Queues a write for the explicit session with the given key, or for any implicit session.
-    pub(super) fn write(
-        &mut self,
-        key: Option<u64>,
-        command: M::Command,
-        deadline: Instant,
-        reply: Reply<M::Reply>,
-    ) {
-        let Some(key) = key else {
-            if let Err((_, reply)) = self.backlog.push(deadline, (command, reply)) {
-                complete(reply, Err(Error::Overloaded));
-            }
-            return;
-        };
+    /// Passes `batch` to its explicit session, or queues it for the implicit one.
+    fn accept(&mut self, context: &Context<'_>, batch: Batch<M>) {
+        let key = batch.session;
+        let batch = Unsent::new(context, batch);
+        let Some(key) = key else { return self.batches.push(batch) };
 
         match self.explicit.get(&key).and_then(|slot| self.sessions.touch(*slot)) {
-            Some(session) => submit(session, &mut self.replies, deadline, command, reply),
+            Some(session) => submit(context, session, &mut self.batches, batch),
             None => {
                 let reason = self.ended.get(&key).copied().unwrap_or(SessionEnd::Closed);
-                complete(reply, Err(Error::SessionEnded(reason)));
+                batch.fail(&Error::SessionEnded(reason));
             }
+        }
+    }
+
+    /// Accepts the queued writes, and no later ones.
+    pub(super) fn close_queue(&mut self, context: &Context<'_>) {
+        for batch in self.queue.close() {
+            self.accept(context, batch);
         }
     }
 
@@ -132,9 +132,8 @@ impl<M: Replicated> Writer<M> {
 
     pub(super) fn on_answer(&mut self, now: Instant, tag: Tag, answer: AnswerOf<M>) {
         let Some(session) = self.sessions.touch_owner_of(tag) else { return };
-        if let Answer::Written(Response::Opened { window, ttl_ns, .. }) = answer {
+        if let Answer::Written(Response::Opened { ttl_ns, .. }) = answer {
             session.ttl_ns = ttl_ns;
-            session.window = usize::try_from(window).unwrap_or(usize::MAX).clamp(1, WINDOW_MAX);
         }
         session.client.answer(now, tag, answer);
     }
@@ -154,7 +153,7 @@ impl<M: Replicated> Writer<M> {
 
     /// Returns whether any write is waiting in the backlog or is pending in a session.
     pub(super) fn has_writes(&self) -> bool {
-        !self.backlog.is_empty() || !self.replies.is_empty()
+        self.batches.has_backlog() || self.batches.has_submitted()
     }
 
     pub(super) fn has_sessions(&self) -> bool {
@@ -163,7 +162,7 @@ impl<M: Replicated> Writer<M> {
 
     /// Fails everything that no session has taken yet.
     pub(super) fn fail_backlog(&mut self, error: &Error) {
-        self.backlog.take_all().for_each(|(_, reply)| complete(reply, Err(error.clone())));
+        self.batches.fail_backlog(error);
         self.to_open.take_all().for_each(|(_, open)| complete(open.opened, Err(error.clone())));
         self.watches.fail_due(error);
     }
@@ -171,7 +170,7 @@ impl<M: Replicated> Writer<M> {
     /// Closes all sessions before a shutdown.
     pub(super) fn close_all(&mut self) {
         self.fail_backlog(&Error::Stopped);
-        self.implicit.clear();
+        self.implicit = None;
         self.reopen_at = Some(NEVER);
 
         // A task that holds a lock must learn of the end before the cluster does.
@@ -186,7 +185,8 @@ impl<M: Replicated> Writer<M> {
     pub(super) fn deadline(&self) -> Option<Instant> {
         earliest([
             self.sessions.deadline(),
-            self.backlog.deadline(),
+            self.batches.deadline(),
+            self.pacer.deadline(),
             self.to_open.deadline(),
             self.watches.deadline(),
             self.reopen_at,
@@ -196,30 +196,49 @@ impl<M: Replicated> Writer<M> {
     pub(super) fn turn(
         &mut self,
         context: &mut Context<'_>,
-        mut send: impl FnMut(&mut Context<'_>, NodeId, Tag, RequestOf<M>) -> Result<(), Never>,
+        mut send: impl FnMut(&mut Context<'_>, NodeId, Tag, RequestOf<M>) -> Result<(), NotSent>,
     ) {
         self.expire(context);
-        // The first pass makes room in the sessions, and the second sends what was then added.
+        if self.awaits_room && !is_congested(context) {
+            self.awaits_room = false;
+            self.sessions.touch_all(|_| {});
+        }
+
+        // The first pass makes room in the sessions, and the others send what was then added.
+        let mut has_taken_writes = false;
         loop {
             while let Some(slot) = self.sessions.next_to_poll(context.now) {
                 self.poll_session(context, slot, &mut send);
             }
-            if !self.distribute(context) {
+            if self.distribute(context) {
+                continue;
+            }
+            // Callers on other threads could otherwise prolong the turn forever.
+            if mem::replace(&mut has_taken_writes, true) || !self.take_writes(context) {
                 break;
             }
         }
     }
 
-    fn expire(&mut self, context: &Context<'_>) {
-        let is_full = self.reopen_at.is_some() && self.implicit.is_empty();
-        for (_, reply) in self.backlog.take_expired(context.now) {
-            let error = if is_full {
-                Error::SessionEnded(SessionEnd::TooMany)
-            } else {
-                context.timed_out()
-            };
-            complete(reply, Err(error));
+    /// Accepts the batches that the handle has queued. Returns whether there were any.
+    fn take_writes(&mut self, context: &Context<'_>) -> bool {
+        self.pacer.advance(context.now);
+        let mut inbox = mem::take(&mut self.inbox);
+        self.queue.take(&mut inbox);
+
+        let has_taken = !inbox.is_empty();
+        for batch in inbox.drain(..) {
+            self.accept(context, batch);
         }
+        self.inbox = inbox;
+        has_taken
+    }
+
+    fn expire(&mut self, context: &Context<'_>) {
+        let is_full = self.reopen_at.is_some() && self.implicit.is_none();
+        self.batches.expire(context, || {
+            if is_full { Error::SessionEnded(SessionEnd::TooMany) } else { context.timed_out() }
+        });
 
         for (_, open) in self.to_open.take_expired(context.now) {
             complete(open.opened, Err(context.timed_out()));
@@ -229,66 +248,45 @@ impl<M: Replicated> Writer<M> {
         }
     }
 
-    /// Gives the waiting writes and watches to sessions, and opens the sessions that are needed.
-    /// Returns whether any session has changed.
+    /// Gives the next batch and the waiting watches to the implicit session, and opens the sessions that
+    /// are needed. Returns whether any session has changed.
     fn distribute(&mut self, context: &mut Context<'_>) -> bool {
         let now = context.now;
         self.watches.expire_pause(now);
-        let has_work =
-            self.watches.has_due() || !self.backlog.is_empty() || !self.to_open.is_empty();
+        let needs_implicit = self.watches.has_due() || self.batches.has_backlog();
         // While no server is connected, a write is better off in the backlog, where it cannot end
         // with a session.
-        if !has_work || !context.links.ensure_connected() {
+        if !needs_implicit && self.to_open.is_empty() || !context.links.ensure_connected() {
             return false;
         }
 
-        let mut has_changed = self.open_explicit(context);
-        let mut opening = 0;
-        let mut allowance = writes_allowed(context);
-        let is_congested = allowance == 0;
-        for &slot in &self.implicit {
-            let Some(session) = self.sessions.get(slot) else { continue };
-            if !session.is_reliable(now) {
-                opening += 1;
-                continue;
-            }
+        let has_opened = self.open_explicit(context);
+        let Some(slot) = self.implicit else {
+            return needs_implicit && self.open_implicit(context) || has_opened;
+        };
+        let Some(session) = self.sessions.get(slot).filter(|session| session.is_reliable(now))
+        else {
+            return has_opened;
+        };
 
-            let has_room =
-                session.writes < session.window && !self.backlog.is_empty() && !is_congested;
-            if (has_room || self.watches.has_due())
-                && let Some(session) = self.sessions.touch(slot)
-            {
-                while session.writes < session.window
-                    && allowance > 0
-                    && let Some((deadline, (command, reply))) = self.backlog.pop()
-                {
-                    submit(session, &mut self.replies, deadline, command, reply);
-                    allowance -= 1;
-                }
-
-                let deadline = now.plus(nanos(context.call_timeout));
-                self.watches.start(|key, query| {
-                    let number = session.client.watch(Waiter::Watch(key), query, deadline);
-                    session.watches.insert(number, key);
-                    Registration { slot, number }
-                });
-
-                has_changed = true;
-                if allowance == 0 {
-                    return true;
-                }
-            }
+        let takes_batch = self.batches.has_backlog()
+            && !session.client.has_unsent_writes()
+            && !is_congested(context);
+        if !takes_batch && !self.watches.has_due() {
+            return has_opened;
         }
+        let Some(session) = self.sessions.touch(slot) else { return has_opened };
 
-        let writes = if is_congested { 0 } else { self.backlog.len() };
-        let mut needed = writes.div_ceil(USUAL_WINDOW);
-        if self.watches.has_due() {
-            needed = needed.max(1);
+        if takes_batch && let Some(batch) = self.batches.pop() {
+            submit(context, session, &mut self.batches, batch);
         }
-        for _ in opening..needed {
-            has_changed |= self.open_implicit(context);
-        }
-        has_changed
+        let deadline = now.plus(nanos(context.call_timeout));
+        self.watches.start(|key, query| {
+            let number = session.client.watch(Waiter::Watch(key), query, deadline);
+            session.watches.insert(number, key);
+            Registration { slot, number }
+        });
+        true
     }
 
     /// Opens the requested sessions whose callers still wait. Returns whether there were any.
@@ -305,16 +303,16 @@ impl<M: Replicated> Writer<M> {
         has_opened
     }
 
-    /// Opens another implicit session. Returns `false` if that is not allowed now.
+    /// Opens the implicit session. Returns `false` if that is not allowed now.
     fn open_implicit(&mut self, context: &Context<'_>) -> bool {
-        if self.implicit.len() >= IMPLICIT_MAX || self.reopen_at.is_some() {
+        if self.reopen_at.is_some() {
             return false;
         }
 
         let factor = if self.needs_long_ttl { LONG_TTL_FACTOR } else { 1 };
         let ttl_ns = self.ttl_ns.saturating_mul(factor);
         let slot = self.new_session(context, ttl_ns, context.now.plus(ttl_ns), Purpose::Implicit);
-        self.implicit.push(slot);
+        self.implicit = Some(slot);
         true
     }
 
@@ -347,20 +345,29 @@ impl<M: Replicated> Writer<M> {
         &mut self,
         context: &mut Context<'_>,
         slot: usize,
-        send: &mut impl FnMut(&mut Context<'_>, NodeId, Tag, RequestOf<M>) -> Result<(), Never>,
+        send: &mut impl FnMut(&mut Context<'_>, NodeId, Tag, RequestOf<M>) -> Result<(), NotSent>,
     ) {
         let now = context.now;
         if let Some(session) = self.sessions.get_mut(slot) {
             context.links.postpone_retries(session.client.peers_mut(), context.route);
         }
 
-        while let Some(action) =
-            self.sessions.get_mut(slot).and_then(|session| session.client.poll(now))
-        {
+        while let Some(session) = self.sessions.get_mut(slot) {
+            let is_congested = session.client.has_unsent_writes() && is_congested(context);
+            session.client.set_congested(is_congested);
+            self.awaits_room |= is_congested;
+
+            let Some(action) = session.client.poll(now) else { break };
             if let SessionAction::Send { to, tag, request } = action {
                 self.sessions.on_send(slot, tag);
-                if let Err(never) = send(context, to, tag, request) {
-                    self.on_answer(now, tag, Answer::Never(never));
+                match send(context, to, tag, request) {
+                    Ok(()) => {}
+                    Err(NotSent::Never(never)) => self.on_answer(now, tag, Answer::Never(never)),
+                    Err(NotSent::TooManyCommands(max)) => {
+                        if let Some(session) = self.sessions.get_mut(slot) {
+                            session.client.batch_too_large(tag, max);
+                        }
+                    }
                 }
             } else {
                 self.on_action(context, slot, action);
@@ -375,7 +382,7 @@ impl<M: Replicated> Writer<M> {
         // An unused session is closed shortly before it would need its first keep-alive.
         let close_at = is_unused.then(|| session.used_at.plus(self.ttl_ns / 4));
         if close_at.is_some_and(|close_at| close_at <= now) {
-            self.implicit.retain(|other| *other != slot);
+            self.implicit.take_if(|implicit| *implicit == slot);
             if let Some(session) = self.sessions.touch(slot) {
                 session.client.close();
             }
@@ -396,11 +403,10 @@ impl<M: Replicated> Writer<M> {
                     complete(opened, Ok(id));
                 }
             }
-            SessionAction::Done { caller: Waiter::Write(slot), result } => {
-                session.writes -= 1;
-                if let Some(reply) = self.replies.try_remove(slot) {
-                    complete(reply, write_result(context, session.end, result));
-                }
+            SessionAction::Done { caller: Waiter::Writes(part), result } => {
+                session.writes -= part.end - part.start;
+                let end = session.end;
+                self.on_written(context, part, end, result);
             }
             SessionAction::Done { caller: Waiter::Watch(key), result } => {
                 let retry_at = context.now.plus(context.links.backoff_ns().max(1));
@@ -419,12 +425,44 @@ impl<M: Replicated> Writer<M> {
         }
     }
 
+    /// Completes the calls of `part`. `end` is the reason why their session has ended, if it has.
+    fn on_written(
+        &mut self,
+        context: &Context<'_>,
+        part: Part,
+        end: Option<SessionEnd>,
+        result: Result<AnswerOf<M>, Failure>,
+    ) {
+        let answered = match result {
+            Ok(Answer::Written(response)) => {
+                self.batches.complete(part, iter::once(reply_of(response)))
+            }
+            Ok(Answer::Batch { responses, .. }) => {
+                self.batches.complete(part, responses.into_iter().map(reply_of))
+            }
+            other => {
+                let error = match other {
+                    Err(Failure::SessionOver) => {
+                        Error::SessionEnded(end.unwrap_or(SessionEnd::Expired))
+                    }
+                    Err(failure) => context.error(failure),
+                    Ok(_) => Error::unexpected_reply(),
+                };
+                self.batches.complete(part, iter::repeat_with(|| Err(error.clone())))
+            }
+        };
+
+        if let Some(replies) = answered {
+            self.pacer.on_answered(context.now, replies);
+        }
+    }
+
     fn on_ended(&mut self, context: &Context<'_>, slot: usize, reason: SessionEnd) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         session.end = Some(reason);
 
         let Purpose::Explicit { key, opened, ended } = &mut session.purpose else {
-            self.implicit.retain(|other| *other != slot);
+            self.implicit.take_if(|implicit| *implicit == slot);
             self.needs_long_ttl = matches!(reason, SessionEnd::Expired | SessionEnd::NotOpened);
             if reason == SessionEnd::TooMany {
                 self.reopen_at.get_or_insert(context.now.plus(context.links.answer_ns().max(1)));
@@ -447,41 +485,49 @@ impl<M: Replicated> Writer<M> {
     }
 }
 
-/// Returns the number of writes that may leave the backlog now. A write that stays there has not
-/// been encoded, and has a definite result if it times out.
-fn writes_allowed(context: &Context<'_>) -> usize {
-    if context.leader.is_some() && context.leader == context.links.local() {
-        usize::MAX
-    } else if context.links.is_congested(context.network, context.leader) {
-        0
-    } else {
-        BATCH_WRITES
+/// Gives the writes that were never sent a definite result, even if the engine is dropped.
+impl<M: Replicated> Drop for Writer<M> {
+    fn drop(&mut self) {
+        for Batch { commands, replies, .. } in self.queue.close() {
+            replies.complete((0..commands.len()).map(|position| (position, Err(Error::Stopped))));
+        }
+        self.fail_backlog(&Error::Stopped);
     }
 }
 
-fn submit<M: Replicated>(
-    session: &mut Session<M>,
-    replies: &mut Slab<Reply<M::Reply>>,
-    deadline: Instant,
-    command: M::Command,
-    reply: Reply<M::Reply>,
-) {
-    session.writes += 1;
-    session.client.write(Waiter::Write(replies.insert(reply)), command, Some(deadline));
+/// Returns whether writes should wait for the connection to the leader. A write that waits has not been
+/// encoded, and has a definite result if it times out.
+fn is_congested(context: &Context<'_>) -> bool {
+    let is_local = context.leader.is_some() && context.leader == context.links.local();
+    !is_local && context.links.is_congested(context.network, context.leader)
 }
 
-fn write_result<R, A>(
+fn submit<M: Replicated>(
     context: &Context<'_>,
-    end: Option<SessionEnd>,
-    result: Result<Answer<R, A>, Failure>,
-) -> Result<R> {
-    match result {
-        Ok(Answer::Written(Response::Reply(reply) | Response::Replayed(reply))) => Ok(reply),
-        Ok(Answer::Written(Response::Refused(refusal))) => Err(Error::Refused(refusal)),
-        Ok(Answer::Written(Response::Skipped)) => Err(Error::Skipped),
-        Ok(Answer::Written(Response::ReplyLost { .. })) => Err(Error::ReplyLost),
-        Ok(_) => Err(Error::Unknown("the server sent a reply of the wrong kind".into())),
-        Err(Failure::SessionOver) => Err(Error::SessionEnded(end.unwrap_or(SessionEnd::Expired))),
-        Err(failure) => Err(context.error(failure)),
+    session: &mut Session<M>,
+    batches: &mut Batches<M>,
+    batch: Unsent<M>,
+) {
+    let Some(Submission { part, commands, deadline }) = batches.submit(context, batch) else {
+        return;
+    };
+    session.writes += commands.len();
+
+    let waiter = Waiter::Writes(part);
+    match commands.into_inner() {
+        Ok([command]) => session.client.write(waiter, command, Some(deadline)),
+        Err(all) => {
+            session.client.write_batch(waiter, all.into_vec(), Some(deadline), Waiter::split_off)
+        }
+    }
+}
+
+fn reply_of<R>(response: Response<R>) -> Result<R> {
+    match response {
+        Response::Reply(reply) | Response::Replayed(reply) => Ok(reply),
+        Response::Refused(refusal) => Err(Error::Refused(refusal)),
+        Response::Skipped => Err(Error::Skipped),
+        Response::ReplyLost { .. } => Err(Error::ReplyLost),
+        _ => Err(Error::unexpected_reply()),
     }
 }

@@ -77,7 +77,7 @@ impl Retries {
         let latest = self.writes.remove(to, tag).or_else(|| self.reads.remove(to, tag));
         match (answer, latest) {
             // The client renews its session from the time at which it sent the answered attempt.
-            (Answer::Written(_), _) | (_, None) => tag,
+            (Answer::Written(_) | Answer::Batch { .. }, _) | (_, None) => tag,
             (_, Some(attempt)) => Tag { attempt, ..tag },
         }
     }

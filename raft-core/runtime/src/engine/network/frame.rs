@@ -55,11 +55,12 @@ pub(in crate::engine) mod variant {
     pub(in crate::engine) const MEMBERS: u32 = 6;
     /// `Read`, `Watch`, `Unwatch`, `CheckWatches` and `Members`.
     pub(in crate::engine) const READS: [u32; 5] = [1, 2, 3, 5, 6];
-    /// The writes `Run` and `InSession`.
-    pub(in crate::engine) const COMMANDS: [u32; 2] = [0, 1];
+    /// The writes `Run`, `InSession` and `Batch`.
+    pub(in crate::engine) const COMMANDS: [u32; 3] = [0, 1, BATCH];
     /// The last of the writes `Run`, `InSession`, `Open`, `KeepAlive` and `Close`.
     pub(in crate::engine) const CLOSE: u32 = 4;
     pub(in crate::engine) const CLOSE_OWN: u32 = 8;
+    pub(in crate::engine) const BATCH: u32 = 9;
 }
 
 /// A core frame that carries no value of the state machine.
@@ -326,8 +327,8 @@ pub(in crate::engine) fn response_head(frame: &[u8]) -> Option<(Tag, bool)> {
     match split(frame) {
         (Some(kind::ANSWER), body) => {
             let (tag, answer) = postcard::take_from_bytes(body).ok()?;
-            // `Written` with `Reply` or `Replayed`, and `Read`.
-            Some((tag, matches!(answer, [0, 0 | 1, ..] | [1, ..])))
+            // `Written` with `Reply` or `Replayed`, `Read` and `Batch`.
+            Some((tag, matches!(answer, [0, 0 | 1, ..] | [1 | 13, ..])))
         }
         (Some(kind::CONTROL), body) => match Control::decode(body)? {
             Control::Interface(tag, _) => Some((tag, false)),

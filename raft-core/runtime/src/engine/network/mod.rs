@@ -1,6 +1,7 @@
 //! All connections of an engine: their framing, their timers and the memory that they may use.
 
 mod admission;
+pub(super) mod batch;
 pub(super) mod comparison;
 mod connection;
 pub(super) mod entries;

@@ -1,6 +1,6 @@
 //! The requests and responses that carry values of the state machine. `docs/reference/client-protocol.md` specifies them.
 //!
-//! All calls into the serde implementations of those values are contained here.
+//! All calls into the serde implementations of those values are contained by this module's functions.
 
 use bytes::BytesMut;
 use raft_core::{
@@ -12,7 +12,10 @@ use raft_core::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::frame::{self, HEADER_BYTES, kind, write_frame};
+use super::{
+    batch,
+    frame::{self, HEADER_BYTES, kind, write_frame},
+};
 use crate::{Message, Replicated, boundary::contain};
 
 pub(crate) type RequestOf<M> = Request<<M as Machine>::Command, <M as Machine>::Query>;
@@ -25,8 +28,9 @@ const STAMP_MAGIC: [u8; 7] = *b"\xffstamp\xfe";
 const REPLY: &[u8] = &[0, 0];
 const REPLAYED: &[u8] = &[0, 1];
 const READ: &[u8] = &[1];
+const BATCH: &[u8] = &[13];
 /// An upper bound on the size of a response without its value.
-const HEAD_BYTES_MAX: usize = 32;
+pub(super) const HEAD_BYTES_MAX: usize = 32;
 
 /// A client's statement of how it has encoded a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +43,7 @@ pub(crate) struct Stamp {
 }
 
 impl Stamp {
+    pub(super) const BYTES: usize = 16;
     const CBOR: u8 = 1;
     const OWN: u8 = 2;
     /// Accompanies `CBOR` if the client reads and writes [`Syntax::Cbor`].
@@ -49,7 +54,7 @@ impl Stamp {
         Self { interface: 0, encoding, is_own: false }
     }
 
-    fn write(self, out: &mut Vec<u8>) {
+    pub(super) fn write(self, out: &mut Vec<u8>) {
         let cbor = match self.encoding {
             Syntax::Postcard => 0,
             Syntax::PrefixedCbor => Self::CBOR,
@@ -82,7 +87,8 @@ impl Stamp {
     }
 }
 
-/// Appends the frame of a request to `out`. A request with a command or a query gets `stamp`.
+/// Appends the frame of a request, except a batch, to `out`. A request with a command or a query gets
+/// `stamp`.
 pub(crate) fn encode_request<C: Message + Clone, Q: Message + Clone>(
     tag: Tag,
     request: &Request<C, Q>,
@@ -134,15 +140,15 @@ fn write_stamped<T: Serialize + DeserializeOwned>(
     Ok(())
 }
 
-fn write_head(head: &impl Serialize, out: &mut Vec<u8>) -> Result<(), Never> {
+pub(super) fn write_head(head: &impl Serialize, out: &mut Vec<u8>) -> Result<(), Never> {
     postcard::to_extend(head, out).map_err(|_| Never::Unwritable)
 }
 
-fn write_value(write: impl FnOnce() -> Result<(), FormatError>) -> Result<(), Never> {
+pub(super) fn write_value(write: impl FnOnce() -> Result<(), FormatError>) -> Result<(), Never> {
     contain(write)?.map_err(|_| Never::Unwritable)
 }
 
-fn read_value<T: Serialize + DeserializeOwned>(
+pub(super) fn read_value<T: Serialize + DeserializeOwned>(
     encoding: Syntax,
     role: Role,
     bytes: &[u8],
@@ -171,8 +177,16 @@ pub(crate) fn decode_request<M: Replicated>(
     encoding: Syntax,
 ) -> Result<RequestOf<M>, Never> {
     let (head, value) = read_head(content)?;
+    let is_batch = matches!(head, Request::Write(Write::Batch { .. }));
+    let mut items = value;
     head.try_map(
-        |()| read_value(encoding, Role::Request, value),
+        |()| {
+            if is_batch {
+                batch::read_item(encoding, Role::Request, &mut items)
+            } else {
+                read_value(encoding, Role::Request, value)
+            }
+        },
         |()| read_value(encoding, Role::Request, value),
     )
 }
@@ -186,16 +200,17 @@ pub(crate) fn blame(never: Never, content: &[u8], stamp: Option<Stamp>) -> Never
     if never == Never::Unreadable && is_write && has_equal_types { Never::Malformed } else { never }
 }
 
-/// Returns the command of the request `frame`, as a server would decode it.
+/// Returns the commands of the request `frame`, as a server would decode them.
 #[cfg(feature = "io")]
-pub(crate) fn command_of<M: Replicated>(frame: &[u8]) -> Option<M::Command> {
-    let (Some(kind::ASK), body) = frame::split(frame) else { return None };
+pub(crate) fn commands_of<M: Replicated>(frame: &[u8]) -> Vec<M::Command> {
+    let (Some(kind::ASK), body) = frame::split(frame) else { return Vec::new() };
     let (content, stamp) = Stamp::split(body);
     let encoding = stamp.map_or(Syntax::Postcard, |stamp| stamp.encoding);
 
-    match decode_request::<M>(content, encoding).ok()? {
-        Request::Write(Write::Run(command) | Write::InSession { command, .. }) => Some(command),
-        _ => None,
+    match decode_request::<M>(content, encoding) {
+        Ok(Request::Write(Write::Run(command) | Write::InSession { command, .. })) => vec![command],
+        Ok(Request::Write(Write::Batch { commands, .. })) => commands,
+        _ => Vec::new(),
     }
 }
 
@@ -213,6 +228,10 @@ impl Delivery {
         tag: Tag,
         answer: AnswerOf<M>,
     ) -> Option<Vec<u8>> {
+        if let Answer::Batch { ref responses, window, is_rest_unknown } = answer {
+            return self.encode_batch(tag, responses, window, is_rest_unknown);
+        }
+
         let mut out = Vec::with_capacity(2 * HEAD_BYTES_MAX);
         let untyped = match self.write_answer::<M>(tag, &answer, &mut out) {
             Some(Ok(())) => return Some(out),
@@ -235,6 +254,16 @@ impl Delivery {
                 self.pass_value(reply, scratch)
             }
             Answer::Read { answer, .. } => self.pass_value(answer, scratch),
+            Answer::Batch { responses, .. } => {
+                for response in responses {
+                    if let Response::Reply(reply) | Response::Replayed(reply) = response
+                        && self.pass_value(reply, scratch).is_err()
+                    {
+                        *response = Response::ReplyLost { digest: 0 };
+                    }
+                }
+                return;
+            }
             _ => return,
         };
 
@@ -333,6 +362,9 @@ pub(crate) fn decode_answer<M: Replicated>(
 ) -> Option<(Tag, AnswerOf<M>)> {
     let (Some(kind::ANSWER), body) = frame::split(&frame) else { return None };
     let (tag, content) = postcard::take_from_bytes(body).ok()?;
+    if content.starts_with(BATCH) {
+        return Some((tag, batch::decode_answer(content, encoding)?));
+    }
     let has_value = [REPLY, REPLAYED, READ].iter().any(|variant| content.starts_with(variant));
 
     if !has_value && let Ok((Answer::<(), ()>::Never(_), newer)) = postcard::from_bytes(content) {

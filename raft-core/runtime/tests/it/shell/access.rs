@@ -106,6 +106,28 @@ fn assert_forbidden(admin: &Admin) {
 }
 
 #[test]
+fn a_batch_does_not_hide_an_administrative_command() {
+    let mut cluster = Cluster::new(1);
+    cluster.stop(1);
+    cluster.start(1, |config, _| {
+        config.administrative::<Queue>(|command| matches!(command, super::Command::Dequeue))
+    });
+    let client = cluster.client(1, cluster.tls("client"));
+    client.write(enqueue("a")).wait().unwrap();
+
+    // The client's thread may take a command before the others are queued, so the test is repeated.
+    for round in 1..=5 {
+        let commands = [enqueue("b"), enqueue("c"), super::Command::Dequeue, enqueue("d")];
+        let calls = commands.into_iter().map(|command| client.write(command));
+        let mut results: Vec<_> = crate::harness::together(calls).collect();
+
+        assert_eq!(results.remove(2).unwrap_err().to_string(), Never::Forbidden.to_string());
+        assert!(results.iter().all(Result::is_ok), "{results:?}");
+        assert_eq!(client.read(()).wait().unwrap(), 1 + 3 * round);
+    }
+}
+
+#[test]
 fn a_client_certificate_cannot_administer() {
     let cluster = Cluster::new(1);
     let client = cluster.client(1, cluster.tls("client"));

@@ -406,6 +406,8 @@ points! {
     /// The operator added a learner to a named group again, because the deletion of its replica had given
     /// up its role.
     HelpAddLearner => "help-add-learner",
+    /// One leader committed the first commands of a batch, and a later leader the others.
+    BatchCut => "batch-cut-by-leader-change",
 }
 
 /// The number of coverage points.

@@ -51,6 +51,7 @@ impl Point {
                 Some(AxisId::StorePressure)
             }
             Self::StoppedForSkip | Self::CallSkipped => Some(AxisId::Poison),
+            Self::BatchCut => Some(AxisId::Crash),
             Self::CallNeedsVersion => Some(AxisId::MixedVersions),
             Self::GarbageReceived | Self::SlowConnection => Some(AxisId::Connections),
             _ => None,

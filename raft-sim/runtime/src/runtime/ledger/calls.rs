@@ -175,6 +175,9 @@ impl Ledger {
         let earlier = call.step.replace(self.steps.len());
         let rejection = call.rejection.clone();
         self.time.on_command(call.began, at);
+        if self.resumes_batch(id, at) {
+            self.points.push(Point::BatchCut);
+        }
 
         let twice = earlier.map(|earlier| {
             let first = self.index_after(earlier + 1);
@@ -194,6 +197,15 @@ impl Ledger {
             });
             self.check(Defect::EndedSessionUsed, Some(node), problem);
         }
+    }
+
+    /// Returns whether the write `id` runs in a later term than the write before it in its batch. Writes
+    /// that a process starts at the same moment share a batch.
+    fn resumes_batch(&self, id: CallId, at: &Applying) -> bool {
+        let [.., before, call] = &self.calls[..=id] else { return false };
+        let step = before.step.and_then(|step| self.steps.get(step));
+        (before.process, before.began) == (call.process, call.began)
+            && step.is_some_and(|step| step.context.term < at.term)
     }
 
     /// Checks the result of a write.

@@ -34,8 +34,8 @@ use crate::{
 const OPERATION_DOMAIN: u64 = 0x41;
 /// The time by which a call that polls for its result may exceed its timeout.
 const POLL_SLACK_NS: Ns = 25_000_000;
-/// The default number of writes that a session may have in flight.
-const WINDOW: u64 = 64;
+/// The size of a rare burst of calls, which exceeds the part of a remote batch that a new leader takes.
+const LONG_BURST: u64 = 66;
 /// The most watches that a process has at a time.
 const WATCHES_MAX: usize = 2;
 
@@ -209,7 +209,7 @@ impl<'a, A: Application> Caller<'a, A> {
         let word = self.word(op, Choice::Burst);
         match word % 512 {
             _ if self.sizes.write_ns > 0 => 0,
-            0 if !self.sizes.is_calm => WINDOW + 2,
+            0 if !self.sizes.is_calm => LONG_BURST,
             1..=24 => 1 + (word >> 16) % 4,
             _ => 0,
         }

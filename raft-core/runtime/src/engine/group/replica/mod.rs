@@ -89,6 +89,8 @@ pub(in crate::engine) struct Replica<F: Format> {
     /// A reusable buffer, through which the local handle's responses pass.
     scratch: Vec<u8>,
     frame_bytes_max: usize,
+    /// The most commands that this replica takes from a remote batch, which bounds the size of its replies.
+    batch_commands_max: usize,
     is_out_of_space: bool,
     /// The slots in `held_writes` of the writes that wait for a trial.
     purges: Purges<usize>,
@@ -149,6 +151,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
             interface,
             scratch: Vec::new(),
             frame_bytes_max: frame_bytes_max as usize,
+            batch_commands_max: requests::FIRST_BATCH_COMMANDS,
             is_out_of_space: false,
             purges: Purges::new(),
             held_writes: Slab::new(),

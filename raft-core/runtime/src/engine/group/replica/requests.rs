@@ -6,7 +6,7 @@ use raft_core::{
         Answer, Never, Request, Tag,
         protocol::{Frame, FrameOf},
     },
-    rsm::{Format, Limits, Response, Syntax, Write},
+    rsm::{BATCH_COMMANDS_MAX, Format, Limits, Response, Syntax, Write},
 };
 
 use super::Replica;
@@ -15,6 +15,7 @@ use crate::{
     engine::{
         group::{Caller, GroupOutput, Requester},
         network::{
+            batch,
             frame::Control,
             typed::{self, AnswerOf, Delivery, RequestOf, Stamp},
         },
@@ -24,6 +25,8 @@ use crate::{
 
 /// The capacity that the buffer for local responses keeps after a large one.
 const SCRATCH_BYTES_MAX: usize = 1 << 10;
+/// The commands that a replica takes from a remote batch until it has seen the size of a reply.
+pub(super) const FIRST_BATCH_COMMANDS: usize = 16;
 
 impl<F: Format + Replicated + Send> Replica<F> {
     /// Handles the body of an encoded request.
@@ -37,7 +40,16 @@ impl<F: Format + Replicated + Send> Replica<F> {
 
         let from = Requester { caller, encoding: stamp.map(|stamp| stamp.encoding) };
         match typed::decode_request::<F>(content, from.encoding.unwrap_or(Syntax::Postcard)) {
-            Ok(request) => self.ask(now, from, tag, request),
+            // Without a stamp, the commands have no lengths. The client then sends each one alone.
+            Ok(Request::Write(Write::Batch { .. })) if stamp.is_none() => {
+                self.reject_unreadable(from, tag, Never::Unreadable);
+            }
+            Ok(mut request) => {
+                if let Request::Write(Write::Batch { commands, .. }) = &mut request {
+                    commands.truncate(self.batch_commands_max);
+                }
+                self.ask(now, from, tag, request);
+            }
             Err(never) => self.reject_unreadable(from, tag, typed::blame(never, content, stamp)),
         }
     }
@@ -133,6 +145,14 @@ impl<F: Format + Replicated + Send> Replica<F> {
                     Answer::Unknown // The retry gets the reply of the next leader.
                 }
             }
+            Answer::Batch { responses, window, is_rest_unknown }
+                if self.comparer.alarm().is_split() =>
+            {
+                let responses =
+                    responses.iter().map(|response| response.convert(|_| None)).collect();
+                Answer::Batch { responses, window, is_rest_unknown }
+            }
+            Answer::Batch { .. } => Answer::Unknown,
             answer => answer,
         }
     }
@@ -199,7 +219,13 @@ impl<F: Format + Replicated + Send> Replica<F> {
     ) -> Option<Vec<u8>> {
         let Requester { caller, encoding } = to;
         let frame_bytes_max = self.frame_bytes_max;
-        if matches!(answer, Answer::Written(Response::Reply(_))) {
+        let responses = match &answer {
+            Answer::Written(response) => std::slice::from_ref(response),
+            Answer::Batch { responses, .. } => responses,
+            _ => &[][..],
+        };
+        let commands = responses.len();
+        if responses.iter().any(|response| matches!(response, Response::Reply(_))) {
             self.comparer.on_command_applied();
         }
         if self.comparer.alarm().distrusts_own_state(self.server.node()) {
@@ -224,7 +250,14 @@ impl<F: Format + Replicated + Send> Replica<F> {
             let older = Never::MachineFailed(never.to_string());
             return Some(typed::encode_rejection(tag, older, never));
         }
-        delivery.encode_answer::<F>(tag, answer)
+
+        let is_batch = matches!(answer, Answer::Batch { .. });
+        let frame = delivery.encode_answer::<F>(tag, answer)?;
+        if is_batch {
+            let fitting = batch::bytes_max(frame_bytes_max / 2) * commands / frame.len();
+            self.batch_commands_max = fitting.clamp(1, BATCH_COMMANDS_MAX);
+        }
+        Some(frame)
     }
 
     pub(super) fn deliver_answers(&mut self) {
@@ -242,7 +275,7 @@ const fn needs_state<C, Q>(request: &Request<C, Q>) -> bool {
         Request::Read(..)
             | Request::Watch(..)
             | Request::CheckWatches(_)
-            | Request::Write(Write::Run(_) | Write::InSession { .. })
+            | Request::Write(Write::Run(_) | Write::InSession { .. } | Write::Batch { .. })
     )
 }
 

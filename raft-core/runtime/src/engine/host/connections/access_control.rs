@@ -27,7 +27,10 @@ pub(in crate::engine::host) fn is_change(frame: &[u8]) -> bool {
 fn is_for_all(frame: &[u8]) -> bool {
     match (frame::split(frame), request_head(frame)) {
         (_, Some((_, variant::WRITE, write))) => {
-            matches!(postcard::from_bytes(write), Ok(..=variant::CLOSE | variant::CLOSE_OWN))
+            matches!(
+                postcard::from_bytes(write),
+                Ok(..=variant::CLOSE | variant::CLOSE_OWN | variant::BATCH)
+            )
         }
         (_, Some((_, request, _))) => variant::READS.contains(&request),
         ((Some(kind::OPERATE), body), _) => {

@@ -48,6 +48,7 @@ macro_rules! matrix {
 
 mod account;
 mod admin;
+mod batches;
 mod calls;
 mod cluster;
 mod maintenance;

@@ -1,0 +1,112 @@
+//! The queue in which the writes of a handle gather into batches.
+
+use std::{
+    sync::{Arc, Mutex},
+    task::Wake,
+};
+
+use raft_core::rsm::{BATCH_COMMANDS_MAX, Machine};
+
+use super::{
+    call::Timeout,
+    mailbox::{CALLS_MAX, Doorbell},
+    replies::{PerCall, Place, Replies},
+};
+use crate::{Error, Result, util::lock};
+
+/// Writes that were submitted one after the other for the same session.
+pub(crate) struct Batch<M: Machine> {
+    /// The key of an explicit session, or `None` for the implicit one.
+    pub(crate) session: Option<u64>,
+    pub(crate) commands: PerCall<M::Command>,
+    pub(crate) timeouts: PerCall<Timeout>,
+    pub(crate) replies: Replies<M::Reply>,
+}
+
+impl<M: Machine> Batch<M> {
+    fn is_full(&self) -> bool {
+        self.commands.len() >= BATCH_COMMANDS_MAX
+    }
+}
+
+struct Queue<M: Machine> {
+    /// Only the last batch can grow.
+    batches: Vec<Batch<M>>,
+    calls: usize,
+    /// The size of the batch that the engine has taken last, which predicts the next one.
+    usual_size: usize,
+    is_closed: bool,
+}
+
+/// A bounded queue from a handle and its clones to their engine.
+pub(crate) struct WriteQueue<M: Machine> {
+    queue: Mutex<Queue<M>>,
+    doorbell: Arc<Doorbell>,
+}
+
+impl<M: Machine> WriteQueue<M> {
+    pub(crate) const fn new(doorbell: Arc<Doorbell>) -> Self {
+        let queue = Queue { batches: Vec::new(), calls: 0, usual_size: 1, is_closed: false };
+        Self { queue: Mutex::new(queue), doorbell }
+    }
+
+    /// Queues a write, unless the queue is full or closed, or the call would block its own engine.
+    pub(crate) fn push(
+        &self,
+        session: Option<u64>,
+        command: M::Command,
+        timeout: Timeout,
+    ) -> Result<Place<M::Reply>> {
+        self.doorbell.note_call()?;
+        let mut queue = lock(&self.queue);
+        if queue.is_closed {
+            return Err(Error::Stopped);
+        } else if queue.calls >= CALLS_MAX {
+            return Err(Error::Overloaded);
+        }
+        queue.calls += 1;
+
+        let capacity = queue.usual_size;
+        let batch = match queue.batches.last_mut() {
+            Some(last) if last.session == session && !last.is_full() => last,
+            _ => queue.batches.push_mut(Batch {
+                session,
+                commands: PerCall::new(),
+                timeouts: PerCall::new(),
+                replies: Replies::new(),
+            }),
+        };
+        if batch.commands.len() == 1 {
+            batch.commands.reserve(capacity);
+            batch.timeouts.reserve(capacity);
+        }
+        batch.commands.push(command);
+        batch.timeouts.push(timeout);
+        let place = batch.replies.add_call();
+
+        let is_news = batch.commands.len() == 1;
+        drop(queue);
+        if is_news {
+            self.doorbell.wake_by_ref();
+        }
+        Ok(place)
+    }
+
+    /// Moves the queued batches to `into`.
+    pub(crate) fn take(&self, into: &mut Vec<Batch<M>>) {
+        let queue = &mut *lock(&self.queue);
+        for batch in queue.batches.drain(..) {
+            queue.calls -= batch.commands.len();
+            queue.usual_size = batch.commands.len();
+            into.push(batch);
+        }
+    }
+
+    /// Rejects all later writes, and returns the batches that are still queued.
+    pub(crate) fn close(&self) -> Vec<Batch<M>> {
+        let mut queue = lock(&self.queue);
+        queue.is_closed = true;
+        queue.calls = 0;
+        std::mem::take(&mut queue.batches)
+    }
+}
