@@ -6,11 +6,12 @@
 use std::{
     mem,
     sync::{Arc, Mutex, MutexGuard},
-    task::{Poll, Waker},
+    task::{Poll, Wake, Waker},
 };
 
 use smallvec::SmallVec;
 
+use super::mailbox::Doorbell;
 use crate::{Result, util::lock};
 
 /// One value for each call of a batch. A batch of one call needs no allocation for it.
@@ -22,6 +23,10 @@ struct Cell<T> {
     wakers: PerCall<Option<Waker>>,
     /// Whether the engine adds no more results.
     is_complete: bool,
+    /// The number of calls that have ended.
+    ended: usize,
+    /// The bell to ring when this many calls have ended.
+    bell: Option<(usize, Arc<Doorbell>)>,
 }
 
 /// The engine's end of a cell. Dropping it wakes all callers, and ends the calls that have no result.
@@ -39,7 +44,13 @@ pub(crate) struct Place<T> {
 
 impl<T> Replies<T> {
     pub(crate) fn new() -> Self {
-        let cell = Cell { results: PerCall::new(), wakers: PerCall::new(), is_complete: false };
+        let cell = Cell {
+            results: PerCall::new(),
+            wakers: PerCall::new(),
+            is_complete: false,
+            ended: 0,
+            bell: None,
+        };
         Self { cell: Arc::new(Mutex::new(cell)), calls: 0 }
     }
 
@@ -73,10 +84,18 @@ impl<T> Replies<T> {
     }
 
     /// Completes the last calls, and wakes one caller. That caller may never be polled, so drop this value
-    /// soon.
-    pub(crate) fn complete_last(&self, results: impl Iterator<Item = (usize, Result<T>)>) {
+    /// soon. If the batch has several calls, `doorbell` rings when they have all ended.
+    pub(crate) fn complete_last(
+        &self,
+        results: impl Iterator<Item = (usize, Result<T>)>,
+        doorbell: &Arc<Doorbell>,
+    ) {
         let mut cell = self.store(results, |_, _| {});
         cell.is_complete = true;
+        if self.calls > 1 {
+            cell.bell = Some((self.calls, Arc::clone(doorbell)));
+        }
+
         let first = cell.wakers.iter_mut().find_map(Option::take);
         drop(cell);
 
@@ -85,9 +104,13 @@ impl<T> Replies<T> {
         }
     }
 
-    /// Returns whether some caller has yet to be woken.
-    pub(crate) fn has_sleepers(&self) -> bool {
-        lock(&self.cell).wakers.iter().any(Option::is_some)
+    pub(crate) const fn calls(&self) -> usize {
+        self.calls
+    }
+
+    /// Returns whether some caller has neither taken its result nor dropped its call.
+    pub(crate) fn has_callers(&self) -> bool {
+        lock(&self.cell).ended < self.calls
     }
 }
 
@@ -133,10 +156,17 @@ impl<T> Place<T> {
 fn leave<T>(mut cell: MutexGuard<'_, Cell<T>>, position: usize) -> Option<Result<T>> {
     let result = cell.results.get_mut(position).and_then(Option::take);
     let _own_waker = cell.wakers.get_mut(position).and_then(Option::take);
+    cell.ended += 1;
+    let ended = cell.ended;
+    let bell = cell.bell.take_if(|(calls, _)| *calls == ended);
+
     if cell.is_complete {
         wake_all(cell);
     } else {
         drop(cell);
+    }
+    if let Some((_, doorbell)) = bell {
+        doorbell.wake();
     }
     result
 }
@@ -152,7 +182,6 @@ impl<T> Drop for Place<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::request::mailbox::Doorbell;
 
     /// Returns a batch of three calls that wait, and the bells that their wakers ring.
     fn waiting_batch() -> (Replies<u8>, [Place<u8>; 3], [Arc<Doorbell>; 3]) {
@@ -177,7 +206,7 @@ mod tests {
     fn the_first_caller_wakes_the_others_even_if_it_drops_its_call() {
         for is_dropped in [false, true] {
             let (replies, [mut first, _second, mut third], bells) = waiting_batch();
-            replies.complete_last(results());
+            replies.complete_last(results(), &Arc::default());
             assert_eq!(woken(&bells), [true, false, false]);
 
             if is_dropped {
@@ -193,7 +222,7 @@ mod tests {
     #[test]
     fn the_engine_wakes_the_callers_that_the_first_one_has_not() {
         let (replies, _places, bells) = waiting_batch();
-        replies.complete_last(results());
+        replies.complete_last(results(), &Arc::default());
         drop(replies);
         assert_eq!(woken(&bells), [true; 3]);
     }

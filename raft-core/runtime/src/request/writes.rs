@@ -1,7 +1,10 @@
 //! The queue in which the writes of a handle gather into batches.
 
 use std::{
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     task::Wake,
 };
 
@@ -41,13 +44,16 @@ struct Queue<M: Machine> {
 /// A bounded queue from a handle and its clones to their engine.
 pub(crate) struct WriteQueue<M: Machine> {
     queue: Mutex<Queue<M>>,
-    doorbell: Arc<Doorbell>,
+    /// The number of all writes so far. It changes only while `queue` is locked.
+    total: AtomicU64,
+    /// Rings when a batch begins, and when it is full.
+    pub(crate) doorbell: Arc<Doorbell>,
 }
 
 impl<M: Machine> WriteQueue<M> {
     pub(crate) const fn new(doorbell: Arc<Doorbell>) -> Self {
         let queue = Queue { batches: Vec::new(), calls: 0, usual_size: 1, is_closed: false };
-        Self { queue: Mutex::new(queue), doorbell }
+        Self { queue: Mutex::new(queue), total: AtomicU64::new(0), doorbell }
     }
 
     /// Queues a write, unless the queue is full or closed, or the call would block its own engine.
@@ -65,6 +71,7 @@ impl<M: Machine> WriteQueue<M> {
             return Err(Error::Overloaded);
         }
         queue.calls += 1;
+        self.total.store(self.total() + 1, Relaxed);
 
         let capacity = queue.usual_size;
         let batch = match queue.batches.last_mut() {
@@ -84,7 +91,7 @@ impl<M: Machine> WriteQueue<M> {
         batch.timeouts.push(timeout);
         let place = batch.replies.add_call();
 
-        let is_news = batch.commands.len() == 1;
+        let is_news = batch.commands.len() == 1 || batch.is_full();
         drop(queue);
         if is_news {
             self.doorbell.wake_by_ref();
@@ -92,14 +99,24 @@ impl<M: Machine> WriteQueue<M> {
         Ok(place)
     }
 
-    /// Moves the queued batches to `into`.
-    pub(crate) fn take(&self, into: &mut Vec<Batch<M>>) {
+    /// Returns the number of writes that have ever been queued.
+    pub(crate) fn total(&self) -> u64 {
+        self.total.load(Relaxed)
+    }
+
+    /// Moves the queued batches to `into`. With `may_hold`, a batch that can still grow is left in the
+    /// queue. Returns whether one was.
+    pub(crate) fn take(&self, into: &mut Vec<Batch<M>>, may_hold: bool) -> bool {
         let queue = &mut *lock(&self.queue);
-        for batch in queue.batches.drain(..) {
+        let is_held = may_hold && queue.batches.last().is_some_and(|last| !last.is_full());
+        let count = queue.batches.len() - usize::from(is_held);
+
+        for batch in queue.batches.drain(..count) {
             queue.calls -= batch.commands.len();
             queue.usual_size = batch.commands.len();
             into.push(batch);
         }
+        is_held
     }
 
     /// Rejects all later writes, and returns the batches that are still queued.

@@ -1,6 +1,6 @@
 //! The batches of writes that a channel has taken from its handle, and the deadlines of their calls.
 
-use std::{collections::BTreeSet, ops::Range};
+use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use raft_core::{Instant, rsm::Machine};
 use slab::Slab;
@@ -8,12 +8,13 @@ use slab::Slab;
 use super::{
     backlog::{Backlog, SEARCH_INTERVAL_NS},
     context::Context,
+    pacer::Load,
     sessions::Part,
 };
 use crate::{
     Error, Result,
     request::{
-        mailbox::CALLS_MAX,
+        mailbox::{CALLS_MAX, Doorbell},
         replies::{PerCall, Replies},
         writes::Batch,
     },
@@ -114,8 +115,14 @@ impl<M: Machine> Batches<M> {
         !self.backlog.is_empty()
     }
 
-    pub(super) fn has_submitted(&self) -> bool {
-        !self.submitted.is_empty()
+    pub(super) fn load(&self) -> Load {
+        if self.has_backlog() {
+            Load::Backlog
+        } else if self.submitted.is_empty() {
+            Load::None
+        } else {
+            Load::InFlight
+        }
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -172,11 +179,12 @@ impl<M: Machine> Batches<M> {
     }
 
     /// Completes the calls of `part` with `results`, in order. Returns the cell if those were the last calls
-    /// of their batch, and then only one of its callers has been woken.
+    /// of their batch, which then ends as in [`Replies::complete_last`].
     pub(super) fn complete(
         &mut self,
         part: Part,
         results: impl Iterator<Item = Result<M::Reply>>,
+        doorbell: &Arc<Doorbell>,
     ) -> Option<Replies<M::Reply>> {
         let batch = self.submitted.get_mut(part.slot)?;
         let commands: Range<usize> = part.start..part.end;
@@ -191,7 +199,7 @@ impl<M: Machine> Batches<M> {
             return None;
         }
 
-        batch.replies.complete_last(results);
+        batch.replies.complete_last(results, doorbell);
         let Submitted { replies, timer, .. } = self.submitted.remove(part.slot);
         if let Some(at) = timer {
             self.timers.remove(&(at, part.slot));

@@ -18,7 +18,7 @@ use super::{
     backlog::Backlog,
     batches::{Batches, Submission, Unsent},
     context::Context,
-    pacer::Pacer,
+    pacer::{Load, Pacer},
     sessionless::{AnswerOf, RequestOf},
     sessions::{Part, Purpose, Session, Sessions, Waiter},
     watches::{Registration, Watches},
@@ -153,7 +153,7 @@ impl<M: Replicated> Writer<M> {
 
     /// Returns whether any write is waiting in the backlog or is pending in a session.
     pub(super) fn has_writes(&self) -> bool {
-        self.batches.has_backlog() || self.batches.has_submitted()
+        self.batches.load() != Load::None
     }
 
     pub(super) fn has_sessions(&self) -> bool {
@@ -220,13 +220,19 @@ impl<M: Replicated> Writer<M> {
         }
     }
 
-    /// Accepts the batches that the handle has queued. Returns whether there were any.
+    /// Accepts the batches that the handle has queued, unless the pacer holds them. Returns whether there
+    /// were any.
     fn take_writes(&mut self, context: &Context<'_>) -> bool {
-        self.pacer.advance(context.now);
+        self.pacer.advance(context.now, self.queue.total());
+        let hold_until = self.pacer.hold_until(context.now, self.batches.load());
         let mut inbox = mem::take(&mut self.inbox);
-        self.queue.take(&mut inbox);
+        let is_held = self.queue.take(&mut inbox, hold_until.is_some());
+        self.pacer.set_held_until(hold_until.filter(|_| is_held));
 
         let has_taken = !inbox.is_empty();
+        if has_taken {
+            self.pacer.on_taken(context.now);
+        }
         for batch in inbox.drain(..) {
             self.accept(context, batch);
         }
@@ -433,12 +439,14 @@ impl<M: Replicated> Writer<M> {
         end: Option<SessionEnd>,
         result: Result<AnswerOf<M>, Failure>,
     ) {
+        let writes_before = self.queue.total();
+        let doorbell = &self.queue.doorbell;
         let answered = match result {
             Ok(Answer::Written(response)) => {
-                self.batches.complete(part, iter::once(reply_of(response)))
+                self.batches.complete(part, iter::once(reply_of(response)), doorbell)
             }
             Ok(Answer::Batch { responses, .. }) => {
-                self.batches.complete(part, responses.into_iter().map(reply_of))
+                self.batches.complete(part, responses.into_iter().map(reply_of), doorbell)
             }
             other => {
                 let error = match other {
@@ -448,12 +456,12 @@ impl<M: Replicated> Writer<M> {
                     Err(failure) => context.error(failure),
                     Ok(_) => Error::unexpected_reply(),
                 };
-                self.batches.complete(part, iter::repeat_with(|| Err(error.clone())))
+                self.batches.complete(part, iter::repeat_with(|| Err(error.clone())), doorbell)
             }
         };
 
         if let Some(replies) = answered {
-            self.pacer.on_answered(context.now, replies);
+            self.pacer.on_answered(context.now, replies, writes_before);
         }
     }
 
