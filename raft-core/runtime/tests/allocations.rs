@@ -1,19 +1,20 @@
 //! Counts the allocations of a write, from its caller through three servers and back.
 //!
 //! This is a separate test binary because it installs a counting allocator. That counts per thread, so
-//! the callers and the servers share one.
+//! the callers, the servers and their workers share one, in virtual time.
 
 use std::time::Duration;
 
 use raft_runtime::{
     Config, Handle,
+    engine::VirtualTime,
     machines::{Counter, CounterCommand},
     transport::InProcess,
 };
 use tokio::{runtime::Builder, task::JoinSet};
 
 /// The number of measurements. The test checks the lowest, because timers also allocate, for example
-/// to publish the metrics, and they fire more often per write on a slow machine.
+/// to publish the metrics.
 const ROUNDS: usize = 16;
 
 /// Returns the servers of a new cluster, with the leader first.
@@ -25,9 +26,7 @@ async fn start_cluster() -> Vec<Handle<Counter>> {
             .peers((1..=3).map(|id| (id, format!("n{id}"))))
             .transport(network.clone())
             .election_timeout(Duration::from_secs(2))
-            .in_memory()
-            .executor(tokio::runtime::Handle::current())
-            .apply_inline(true);
+            .in_memory();
         raft_runtime::start(config, Counter::default()).unwrap()
     };
 
@@ -49,7 +48,8 @@ async fn write(leader: &Handle<Counter>, callers: u64, writes: u64) {
 
 #[test]
 fn a_write_needs_few_allocations() {
-    let executor = Builder::new_current_thread().enable_all().build().unwrap();
+    let paused = Builder::new_current_thread().enable_time().start_paused(true).build();
+    let executor = VirtualTime::enter(paused.unwrap(), Duration::from_secs(1_800_000_000));
     let servers = executor.block_on(start_cluster());
 
     // A write allocates only its call. The rest belongs to its batch.

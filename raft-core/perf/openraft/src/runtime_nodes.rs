@@ -46,7 +46,7 @@ impl<const IS_CBOR: bool> Nodes<IS_CBOR> {
         for mut config in configs(placement) {
             config = config.election_timeout(ELECTION_TIMEOUT);
             if threads == Threads::Shared {
-                config = config.executor(tokio::runtime::Handle::current()).apply_inline(true);
+                config = config.executor(tokio::runtime::Handle::current());
             }
             handles.push(raft_runtime::start(config, Counter(0))?);
         }

@@ -387,8 +387,9 @@ impl Config {
     /// Runs the server as a task of this tokio runtime, which must have I/O and time enabled. The server
     /// does not start otherwise.
     ///
-    /// By default, the server has a thread of its own. Sharing a runtime saves a thread switch per
-    /// call, but a task that blocks the runtime then delays heartbeats and can cause an election.
+    /// By default, the server has a thread of its own, which also runs quick commands. On a shared runtime,
+    /// the state machine always runs on another thread, and a task that blocks the runtime delays
+    /// heartbeats and can cause an election.
     pub fn executor(mut self, executor: runtime::Handle) -> Self {
         self.common.executor = Some(executor);
         self
@@ -401,16 +402,6 @@ impl Config {
     /// each start, so it cannot be skipped until the program is fixed or built to unwind.
     pub const fn accept_panic_abort(mut self) -> Self {
         self.accepts_panic_abort = true;
-        self
-    }
-
-    /// Runs the state machine on the server's own task instead of a separate thread. This is faster if
-    /// running a command or query and taking a snapshot are quick; a slow one delays heartbeats.
-    /// Snapshots are still loaded on a separate thread, and a state machine on disk ignores this
-    /// setting. With [`executor`](Self::executor), the runtime's stacks must be large enough for your
-    /// most deeply nested value.
-    pub const fn apply_inline(mut self, inline: bool) -> Self {
-        self.server.apply_inline = inline;
         self
     }
 

@@ -92,6 +92,7 @@ pub enum Queue {
 pub struct Work {
     queue: Queue,
     is_quick: bool,
+    is_usually_quick: bool,
     job: Box<dyn FnOnce() -> Completion + Send>,
 }
 
@@ -111,7 +112,11 @@ impl Work {
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Self {
         let job = Box::new(move || Completion { group, result: Box::new(job()) });
-        Self { queue, is_quick, job }
+        Self { queue, is_quick, is_usually_quick: false, job }
+    }
+
+    pub(super) fn usually_quick(self, is_usually_quick: bool) -> Self {
+        Self { is_usually_quick, ..self }
     }
 
     /// Returns the queue that this work belongs to.
@@ -125,6 +130,13 @@ impl Work {
     #[must_use]
     pub const fn is_quick(&self) -> bool {
         self.is_quick
+    }
+
+    /// Returns whether the work only runs commands and queries of a state machine in memory. The engine's own
+    /// thread may run it if another thread can take over the engine meanwhile.
+    #[must_use]
+    pub const fn is_usually_quick(&self) -> bool {
+        self.is_usually_quick
     }
 
     /// Runs the work. A panic of the state machine is caught and reported in the result.

@@ -94,8 +94,6 @@ pub struct ServerSettings {
     pub options: Options,
     /// The maximum number of client connections.
     pub clients_max: usize,
-    /// Whether the state machine runs on the engine's own thread.
-    pub apply_inline: bool,
     /// The number of awake named groups above which the hosts send fewer heartbeats.
     pub crowded_above: u64,
     /// Whether a node with corrupt data is rebuilt from its peers. Otherwise it stops.
@@ -155,7 +153,6 @@ impl ServerSettings {
             bootstrap_delay: Duration::ZERO,
             options: default_options(),
             clients_max: 16_384,
-            apply_inline: false,
             crowded_above: 64,
             repairs: true,
             starts_at_newest_version: false,

@@ -5,7 +5,7 @@
 //!
 //! | the thread | result |
 //! |---|---|
-//! | is inside the engine, for example in an inline `apply` | The call fails before it starts. |
+//! | is inside the engine, for example in `Machine::needs` | The call fails before it starts. |
 //! | runs the engine's work, for example `apply` | A call without a timeout gets the default one. |
 //! | may be needed by the engine's executor | The call fails if the engine has stopped running. |
 //!
@@ -35,7 +35,7 @@ const BLOCKED_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 const INSIDE_ENGINE: &str = "`wait` was called on the thread that runs this handle's server or \
-    client, for example in `apply`, so the call could never complete; make it from another thread";
+    client, for example in `needs`, so the call could never complete; make it from another thread";
 const INSIDE_WORK: &str = "`wait` was called inside the state machine of this handle's server, \
     which cannot continue meanwhile; make the call from another thread";
 const EXECUTOR_BLOCKED: &str = "the executor of this handle has stopped running it, probably \

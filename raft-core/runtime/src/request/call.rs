@@ -177,7 +177,8 @@ impl<T, Kind> Call<T, Kind> {
     /// Returns the same errors as the future. It also returns an error where blocking would never
     /// end, which is [`Error::Unknown`] if a write was submitted and [`Error::Config`] otherwise:
     ///
-    /// - Immediately on the thread of a simulated cluster, and in an inline `apply` of the same server.
+    /// - Immediately on the thread of a simulated cluster, and in a callback that the same server's
+    ///   engine makes, such as `Machine::needs`.
     /// - If the thread may be needed by the handle's executor, which has
     ///   not run the handle for the call's timeout or the default one, and for at least 3 seconds.
     ///   A single-threaded executor needs only the thread that last ran the handle. Other threads

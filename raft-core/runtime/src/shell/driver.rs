@@ -112,6 +112,9 @@ impl Driver {
 
     /// Passes a batch of events to the engine, and then carries out all that follows from them.
     fn turn(&mut self, context: &mut Context<'_>, timer: Pin<&mut Sleep>) -> Poll<Turn> {
+        if self.needs_thread() {
+            return Poll::Ready(Turn::Yield);
+        }
         let _turn = self.runner.begin_turn();
 
         // Tokio runs a woken task next, ahead of all other ready tasks. Each call would then form a
@@ -158,12 +161,17 @@ impl Driver {
             }
         }
         if is_busy
+            || self.needs_thread()
             || self.network.register(context.waker())
             || self.poll_timer(context, timer).is_ready()
         {
             return Poll::Ready(Turn::Yield);
         }
         Poll::Pending
+    }
+
+    fn needs_thread(&self) -> bool {
+        self.server.as_ref().is_some_and(|server| server.workers.needs_thread())
     }
 
     /// Carries out the engine's actions. Returns `None` if the engine has no more.

@@ -1,59 +1,82 @@
 //! The tokio runtime on which a driver runs.
 
-use std::{io, panic::catch_unwind, sync::mpsc, thread, time::Duration};
-
-use tokio::{
-    runtime::{Builder, Handle},
-    sync::oneshot,
-    task::JoinHandle,
+use std::{
+    io,
+    panic::catch_unwind,
+    sync::{Arc, mpsc},
+    thread,
+    time::Duration,
 };
 
-use crate::{Error, Result, engine::VirtualTime, stack::STACK_BYTES};
+use tokio::runtime::{Builder, Handle, Runtime};
 
-/// The application's runtime, or a runtime on a new thread that ends together with its one task.
+use super::seat::Seat;
+use crate::{Error, Result, engine::VirtualTime, request::blocking::Runner, stack::STACK_BYTES};
+
+/// The application's runtime, or a runtime on new threads that end together with its one task.
 pub(super) struct Executor {
     handle: Handle,
-    /// Passes the task to the thread. Dropping it unused ends the thread.
-    thread: Option<oneshot::Sender<JoinHandle<()>>>,
+    threads: Option<OwnThreads>,
+}
+
+/// The threads of a runtime. They end when this value is dropped.
+struct OwnThreads {
+    seat: Arc<Seat>,
+    has_standby: bool,
+}
+
+impl Drop for OwnThreads {
+    fn drop(&mut self) {
+        self.seat.end();
+    }
 }
 
 impl Executor {
-    pub(super) fn new(given: Option<Handle>) -> Result<Self> {
+    /// Returns the `given` runtime, or a new one. With `runs_work_of`, a new one has a [`Seat`] for the state
+    /// machines of that engine.
+    pub(super) fn new(given: Option<Handle>, runs_work_of: Option<&Arc<Runner>>) -> Result<Self> {
         if let Some(time) = VirtualTime::current() {
-            return Ok(Self { handle: time.executor().clone(), thread: None });
+            return Ok(Self { handle: time.executor().clone(), threads: None });
         }
 
-        let Some(handle) = given else { return Self::dedicated("raft") };
-        let executor = Self { handle, thread: None };
+        let Some(handle) = given else { return Self::start("raft", runs_work_of.cloned()) };
+        let executor = Self { handle, threads: None };
 
         executor.enter(check_drivers)?;
         Ok(executor)
     }
 
-    pub(super) fn dedicated(name: &str) -> Result<Self> {
+    pub(super) fn dedicated(name: &'static str) -> Result<Self> {
+        Self::start(name, None)
+    }
+
+    fn start(name: &'static str, runs_work_of: Option<Arc<Runner>>) -> Result<Self> {
+        let threads = OwnThreads { seat: Arc::default(), has_standby: runs_work_of.is_some() };
+        let seat = Arc::clone(&threads.seat);
         let (started, startup) = mpsc::sync_channel(1);
-        let (sender, task) = oneshot::channel::<JoinHandle<()>>();
 
         // The runtime is built on its own thread, because dropping it in an async caller panics.
-        let run = move || match Builder::new_current_thread().enable_all().build() {
+        let run = move || match build_runtime(name, &seat, runs_work_of) {
             Err(error) => {
                 let _ = started.send(Err(error));
             }
             Ok(runtime) => {
                 let _ = started.send(Ok(runtime.handle().clone()));
-                runtime.block_on(async {
-                    if let Ok(task) = task.await {
-                        let _ = task.await;
-                    }
-                });
+                seat.serve(&runtime, true);
             }
         };
 
-        let spawned = thread::Builder::new().name(name.into()).stack_size(STACK_BYTES).spawn(run);
-        let result = spawned.and_then(|_| startup.recv().map_err(io::Error::other)?);
+        let result =
+            spawn_thread(name, run).and_then(|()| startup.recv().map_err(io::Error::other)?);
         let handle =
             result.map_err(|error| Error::io(format!("start the thread {name}"), error))?;
-        Ok(Self { handle, thread: Some(sender) })
+        Ok(Self { handle, threads: Some(threads) })
+    }
+
+    /// Returns the seat, if the runtime's threads may run state machines.
+    pub(super) fn seat(&self) -> Option<Arc<Seat>> {
+        let threads = self.threads.as_ref().filter(|threads| threads.has_standby)?;
+        Some(Arc::clone(&threads.seat))
     }
 
     /// Calls `function` in the context of the runtime, where it can create sockets and timers.
@@ -64,11 +87,34 @@ impl Executor {
 
     /// Runs `future` as a task, which its own thread can wake without a system call.
     pub(super) fn spawn(self, future: impl Future<Output = ()> + Send + 'static) {
-        let task = self.handle.spawn(future);
-        if let Some(thread) = self.thread {
-            let _ = thread.send(task);
-        }
+        let Self { handle, threads } = self;
+        handle.spawn(async move {
+            let _threads = threads;
+            future.await;
+        });
     }
+}
+
+/// Builds a runtime for the current thread. With `runs_work_of`, also starts its standby thread.
+fn build_runtime(
+    name: &str,
+    seat: &Arc<Seat>,
+    runs_work_of: Option<Arc<Runner>>,
+) -> io::Result<Arc<Runtime>> {
+    let runtime = Arc::new(Builder::new_current_thread().enable_all().build()?);
+    if let Some(runner) = runs_work_of {
+        Arc::clone(&runner).adopt_worker();
+        let (seat, runtime) = (Arc::clone(seat), Arc::clone(&runtime));
+        spawn_thread(name, move || {
+            runner.adopt_worker();
+            seat.serve(&runtime, false);
+        })?;
+    }
+    Ok(runtime)
+}
+
+fn spawn_thread(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    thread::Builder::new().name(name.into()).stack_size(STACK_BYTES).spawn(run).map(drop)
 }
 
 /// Fails unless the current runtime has timers and I/O. Tokio reports a missing driver only by

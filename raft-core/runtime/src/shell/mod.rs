@@ -14,6 +14,7 @@ mod online;
 mod probes;
 mod ready;
 mod runtime;
+mod seat;
 #[cfg(unix)]
 mod service;
 mod signal;
@@ -52,6 +53,7 @@ use crate::{
     stack::with_large_stack,
     store::{OsFs, Storage},
     transport::{LocalUsers, Transport},
+    util::nanos,
 };
 
 /// Starts a server that replicates `machine`, and returns its handle. `machine` is the state before
@@ -171,8 +173,9 @@ fn prepare(
     config.server.has_certificate = config.common.transport.identity() != Identity::Unverified;
     let limits = Limits::new(raise_descriptor_limit(), config.server.clients_max)?;
     let runner = runner_for(&config.common);
-    let executor = Executor::new(config.common.executor.take())?;
-    let workers = Workers::start(machine_threads, &runner)?;
+    let may_pause = config.server.options.heartbeat_ns >= nanos(seat::HEARTBEAT_MIN);
+    let executor = Executor::new(config.common.executor.take(), may_pause.then_some(&runner))?;
+    let workers = Workers::start(machine_threads, &runner, executor.seat())?;
     let mut supervision = executor.enter(|| Supervision::new(&config))?;
 
     // If a server is started twice, the locked directory explains more than the occupied port.
@@ -242,7 +245,7 @@ fn launch_client<H>(
 ) -> Result<H> {
     config.check()?;
     let runner = runner_for(&config);
-    let executor = Executor::new(config.executor)?;
+    let executor = Executor::new(config.executor, None)?;
     let (engine, handle) = create(config.settings, entropy()?);
 
     // A client accepts no connections, so it needs no handshake timeout. Its servers may run as any user.

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, mpsc},
     task::{Context, Poll},
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use tokio::{
@@ -13,6 +13,7 @@ use tokio::{
     time::sleep,
 };
 
+use super::seat::Seat;
 use crate::{
     Error, Result,
     engine::{Completion, Queue, VirtualTime, Work},
@@ -25,6 +26,9 @@ use crate::{
 const COMPLETIONS_MAX: usize = 1_024;
 /// The time that each work takes in virtual time.
 const VIRTUAL_WORK_TIME: Duration = Duration::from_millis(1);
+
+/// Passes the results of work to the engine. A result is an error if its work has panicked.
+pub(super) type Completions = Sender<thread::Result<Completion>>;
 
 /// The work of one queue that has not started.
 enum Inbox {
@@ -40,23 +44,44 @@ pub(super) struct Workers {
     files: Inbox,
     upkeep: Inbox,
     machine: Inbox,
+    /// The engine's own thread, which takes the place of `machine` for quick jobs.
+    seat: Option<Arc<Seat>>,
+    sender: Completions,
     completions: Receiver<thread::Result<Completion>>,
 }
 
 impl Workers {
     /// Starts all threads now, so that a running server never depends on a new thread.
-    pub(super) fn start(machine_threads: usize, runner: &Arc<Runner>) -> Result<Self> {
+    pub(super) fn start(
+        machine_threads: usize,
+        runner: &Arc<Runner>,
+        seat: Option<Arc<Seat>>,
+    ) -> Result<Self> {
         let (sender, completions) = channel(COMPLETIONS_MAX);
+        let spawn = |name, count| spawn(name, count, &sender, runner, seat.as_ref());
         Ok(Self {
-            log: spawn("raft-log", 1, &sender, runner)?,
-            files: spawn("raft-files", 1, &sender, runner)?,
-            upkeep: spawn("raft-upkeep", 1, &sender, runner)?,
-            machine: spawn("raft-machine", machine_threads, &sender, runner)?,
+            log: spawn("raft-log", 1)?,
+            files: spawn("raft-files", 1)?,
+            upkeep: spawn("raft-upkeep", 1)?,
+            machine: spawn("raft-machine", machine_threads)?,
+            seat,
+            sender,
             completions,
         })
     }
 
+    /// Returns whether the engine's own thread waits to run work, for which the engine's task must yield.
+    pub(super) fn needs_thread(&self) -> bool {
+        self.seat.as_deref().is_some_and(Seat::has_offer)
+    }
+
     pub(super) fn run(&self, work: Work) {
+        let offered = match &self.seat {
+            Some(seat) => seat.offer(work, &self.sender),
+            None => Err(work),
+        };
+        let Err(work) = offered else { return };
+
         let queue = match work.queue() {
             Queue::Log => &self.log,
             Queue::Files => &self.files,
@@ -83,8 +108,9 @@ impl Workers {
 fn spawn(
     name: &str,
     count: usize,
-    completions: &Sender<thread::Result<Completion>>,
+    completions: &Completions,
     runner: &Arc<Runner>,
+    seat: Option<&Arc<Seat>>,
 ) -> Result<Inbox> {
     if let Some(time) = VirtualTime::current() {
         return Ok(spawn_task(&time, completions.clone()));
@@ -97,11 +123,11 @@ fn spawn(
         let queue = Arc::clone(&queue);
         let completions = completions.clone();
         let runner = Arc::clone(runner);
+        let seat = seat.cloned();
         let run = move || {
             runner.adopt_worker();
             for work in std::iter::from_fn(|| lock(&queue).recv().ok()) {
-                let result = catch_unwind(AssertUnwindSafe(|| work.run()));
-                if completions.blocking_send(result).is_err() {
+                if completions.blocking_send(run_timed(work, seat.as_deref())).is_err() {
                     return;
                 }
             }
@@ -113,8 +139,20 @@ fn spawn(
     Ok(Inbox::Threads(sender))
 }
 
+/// Runs `work`, and reports to `seat` whether it was as quick as expected.
+pub(super) fn run_timed(work: Work, seat: Option<&Seat>) -> thread::Result<Completion> {
+    let queue = work.queue();
+    let timing = seat.filter(|_| work.is_usually_quick()).map(|seat| (seat, Instant::now()));
+    let result = catch_unwind(AssertUnwindSafe(|| work.run()));
+
+    if let Some((seat, start)) = timing {
+        seat.on_job_done(queue, start.elapsed());
+    }
+    result
+}
+
 /// Starts a task that runs the work of one queue in virtual time.
-fn spawn_task(time: &VirtualTime, completions: Sender<thread::Result<Completion>>) -> Inbox {
+fn spawn_task(time: &VirtualTime, completions: Completions) -> Inbox {
     let (sender, mut queue) = unbounded_channel::<Work>();
     time.executor().spawn(async move {
         while let Some(work) = queue.recv().await {

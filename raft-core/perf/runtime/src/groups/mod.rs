@@ -31,7 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// Runs one of three hosts until it receives a signal. It serves one table for each of `tables`,
 /// which are numbers of partitions.
 pub(crate) fn host(config: Config, tables: &[u64]) -> Result<()> {
-    let host = Runtime::start(config.apply_inline(true))?;
+    let host = Runtime::start(config)?;
     for &partitions in tables {
         Layout { partitions, ..LAYOUT }.serve(&host)?;
     }

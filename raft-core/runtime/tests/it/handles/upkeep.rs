@@ -200,7 +200,7 @@ fn an_only_server_serves_while_it_encodes_a_large_state() {
 fn a_named_group_serves_while_it_encodes_a_large_state() {
     let config = Config::new().in_memory().transport(InProcess::new()).listen("host");
     let config = config.options(|options| options.snapshot_entries = u64::from(u32::MAX));
-    let config = config.no_automatic_comparison().apply_inline(true);
+    let config = config.no_automatic_comparison();
     let host = Runtime::start(config.call_timeout(LONG_TIMEOUT)).unwrap();
     let group = host.group(GroupConfig::new("a"), Length { test: 2, bytes: 0 }).unwrap();
 

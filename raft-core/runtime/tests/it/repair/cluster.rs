@@ -76,7 +76,6 @@ impl<M: Subject> Cluster<M> {
 
         config
             .election_timeout(ELECTION_TIMEOUT)
-            .apply_inline(true)
             .storage_options(|options| {
                 options.segment_bytes = 4 << 10;
                 options.reserve_bytes = 0;

@@ -108,9 +108,38 @@ fn error_inside_apply(config: Config) -> String {
 
 #[test]
 fn waiting_inside_apply_fails() {
-    let error = error_inside_apply(single().apply_inline(true));
-    assert!(error.contains("the thread that runs this handle's server"), "{error}");
-
     let error = error_inside_apply(single());
     assert!(error.contains("inside the state machine"), "{error}");
+}
+
+static OWN_SERVER: OnceLock<Handle<WaitsInNeeds>> = OnceLock::new();
+static ERROR_IN_NEEDS: OnceLock<String> = OnceLock::new();
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct WaitsInNeeds;
+
+impl raft_runtime::Machine for WaitsInNeeds {
+    type Command = ();
+    type Reply = ();
+    type Query = ();
+    type Answer = ();
+
+    fn apply(&mut self, _: &raft_runtime::Applying, (): ()) {}
+
+    fn query(&self, (): ()) {}
+
+    fn needs((): &()) -> u32 {
+        ERROR_IN_NEEDS.get_or_init(|| OWN_SERVER.wait().read(()).wait().unwrap_err().to_string());
+        1
+    }
+}
+
+#[test]
+fn waiting_inside_the_engine_fails_immediately() {
+    let server = OWN_SERVER.get_or_init(|| start(single(), WaitsInNeeds).unwrap());
+    server.write(()).timeout(LONG_TIMEOUT).wait().unwrap();
+    server.shutdown().timeout(LONG_TIMEOUT).wait().unwrap();
+
+    let error = ERROR_IN_NEEDS.get().unwrap();
+    assert!(error.contains("the thread that runs this handle's server"), "{error}");
 }

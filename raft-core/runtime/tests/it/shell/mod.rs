@@ -17,6 +17,7 @@ mod probes;
 mod processes;
 #[cfg(feature = "tls")]
 mod renewal;
+mod seat;
 mod servers;
 #[cfg(feature = "tls")]
 mod tls;

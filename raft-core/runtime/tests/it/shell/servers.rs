@@ -64,7 +64,7 @@ async fn servers_and_many_callers_share_the_callers_thread() {
     let servers = [1, 2, 3].map(|id| {
         let config = Config::new().in_memory().id(id).peers([(1, "a"), (2, "b"), (3, "c")]);
         let config = config.transport(network.clone()).executor(executor.clone());
-        start(config.apply_inline(true), Queue::default()).unwrap()
+        start(config, Queue::default()).unwrap()
     });
     let config = ClientConfig::new(["b"]).transport(network).executor(executor);
     let client: Handle<Queue> = connect_with(config).unwrap();
@@ -105,7 +105,7 @@ async fn the_writes_of_tasks_that_are_ready_together_share_a_batch() {
         let config = Config::new().in_memory().id(id).peers([(1, "a"), (2, "b"), (3, "c")]);
         let config = config.transport(network.clone()).executor(tokio::runtime::Handle::current());
         let config = config.observer(Batches { count: Arc::clone(&batches), log_end: LogIndex(0) });
-        start(config.apply_inline(true), Queue::default()).unwrap()
+        start(config, Queue::default()).unwrap()
     });
     let leader = servers[0].admin().members().await.unwrap()[0];
     let server = &servers[leader.0 as usize - 1];
@@ -249,10 +249,11 @@ impl Machine for Nested {
 
 #[test]
 fn a_deeply_nested_state_fits_on_the_stacks() {
-    for inline in [false, true] {
+    // With the shorter interval, the engine's own thread runs no commands.
+    for heartbeat in [100, 20].map(Duration::from_millis) {
         let directory = tempfile::tempdir().unwrap();
         let config =
-            || Config::new().data(directory.path()).listen("127.0.0.1:0").apply_inline(inline);
+            || Config::new().data(directory.path()).listen("127.0.0.1:0").heartbeat(heartbeat);
         let server = start(config(), Nested::default()).unwrap();
         server.write(4_000).wait().unwrap();
 

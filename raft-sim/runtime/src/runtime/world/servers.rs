@@ -197,7 +197,6 @@ impl Server {
         settings.compares_automatically = false;
         settings.options = sizes.node(schedule, self.id.0);
         let word = schedule.key.k0;
-        settings.apply_inline = (word >> 8).is_multiple_of(4);
         settings.crowded_above = [0, 1, 64, 64][((word >> 20) % 4) as usize];
         settings.observer = Some(Box::new(tape.clone()));
         settings.group_observers = Some(self.group_tapes.observers());

@@ -34,7 +34,9 @@ impl<A: Application> World<'_, A> {
         };
         let Some((nth, work)) = process.jobs.start(queue) else { return };
         let boot = *boot;
-        let is_quick = work.is_quick();
+        // In some runs, state machines are as quick as those that the engine's own thread runs.
+        let has_quick_machines = (self.schedule.key.k0 >> 8).is_multiple_of(4);
+        let is_quick = work.is_quick() || has_quick_machines && work.is_usually_quick();
 
         let (kind, floor_ns) = match queue {
             WorkQueue::Log => (DiskOpId::WRITE, self.sizes.write_ns),

@@ -45,18 +45,17 @@ impl<F: Format + Replicated + Send> Replica<F> {
     pub(super) fn start_machine(&mut self, now: Instant) -> Option<GroupOutput> {
         let node = self.server.node();
         let may_collect = node.role() == Role::Follower
-            && !self.apply_inline
             && !self.retries.has_reads()
             && self.tasks.can_wait(node.commit());
         let tasks = self.tasks.start(now, may_collect)?;
         let machine = self.machine.clone()?;
 
-        // Upkeep reads a state of any size, which would delay heartbeats.
-        let is_quick = self.apply_inline && !self.tasks.is_upkeep();
+        // Upkeep reads a state of any size.
+        let is_usually_quick = !F::IS_ON_DISK && !self.tasks.is_upkeep();
 
         let job = move || Done::Machine(lock(&machine).run(tasks));
-        let work = Work::new(Queue::Machine(self.id), Some(self.id), is_quick, job);
-        Some(GroupOutput::Run(work))
+        let work = Work::new(Queue::Machine(self.id), Some(self.id), false, job);
+        Some(GroupOutput::Run(work.usually_quick(is_usually_quick)))
     }
 
     pub(super) fn on_progress(&mut self, now: Instant, progress: Progress<F>) {

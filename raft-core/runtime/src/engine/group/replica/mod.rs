@@ -68,7 +68,6 @@ pub(in crate::engine) struct Replica<F: Format> {
     /// `None` once the state machine has been released.
     machine: Option<Arc<Mutex<MachineWorker<F>>>>,
     tasks: MachineQueue<F>,
-    apply_inline: bool,
     files: Arc<Mutex<Snapshots>>,
     loopback: Loopback<F>,
     /// An empty buffer that is exchanged with the loopback's.
@@ -110,14 +109,12 @@ impl<F: Format + Replicated + Send> Replica<F> {
         files: &dyn Fn(GroupId) -> Snapshots,
         loopback: Loopback<F>,
         frame_bytes_max: u32,
-        apply_inline: bool,
     ) -> Self {
         server.emit_messages();
         server.replica_mut().set_boundary(boundary::FOR_CORE);
         machine.set_boundary(boundary::FOR_CORE);
         machine.suspect_entries();
 
-        let apply_inline = apply_inline && !F::IS_ON_DISK;
         let id = server.node().origin().group;
         let addresses = Arc::clone(machine.addresses());
         let schema = Schema::shared::<F>();
@@ -137,7 +134,6 @@ impl<F: Format + Replicated + Send> Replica<F> {
                 Arc::clone(&schema),
             )))),
             tasks: MachineQueue::new(),
-            apply_inline,
             files: Arc::new(Mutex::new(files(id))),
             loopback,
             requests: Vec::new(),
@@ -569,7 +565,6 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
 
     fn release(&mut self) -> Option<Restart> {
         let (machine, loopback) = self.take_machine()?;
-        let apply_inline = self.apply_inline;
         let frame_bytes_max = self.frame_bytes_max as u32;
         let checks = self.checks;
         let initial = self.builder.initial.take();
@@ -577,8 +572,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         Some(Box::new(move |storage, recipe| {
             let (server, machine) = recipe.start(storage, machine, frame_bytes_max)?;
             let files = |id| storage.files(id);
-            let mut replica =
-                Self::new(server, machine, &files, loopback, frame_bytes_max, apply_inline);
+            let mut replica = Self::new(server, machine, &files, loopback, frame_bytes_max);
             replica.set_checks(checks);
             replica.set_initial_state(initial);
             Ok(Box::new(replica))

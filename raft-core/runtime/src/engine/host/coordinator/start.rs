@@ -131,7 +131,6 @@ impl Host {
             &|id| storage.files(id),
             loopback,
             settings.frame_bytes_max,
-            own.apply_inline,
         );
         if has_only_cbor {
             group.on_cbor_in_log();

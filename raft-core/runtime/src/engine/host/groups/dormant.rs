@@ -64,7 +64,6 @@ pub(super) struct Starting {
     pub(super) config: GroupConfig,
     pub(super) options: Options,
     pub(super) frame_bytes_max: u32,
-    pub(super) apply_inline: bool,
     /// Whether the host can be repaired while it runs.
     pub(super) may_restart: bool,
 }
@@ -181,9 +180,7 @@ impl<F: Format + Replicated + Send> Dormant for Typed<F> {
         }
 
         let files = |id| directory.files(id);
-        let apply_inline = starting.apply_inline;
-        let mut replica =
-            Replica::new(server, machine, &files, loopback, frame_bytes_max, apply_inline);
+        let mut replica = Replica::new(server, machine, &files, loopback, frame_bytes_max);
         if has_only_cbor {
             replica.on_cbor_in_log();
         }

@@ -165,7 +165,6 @@ impl Table {
             config: entry.config.clone(),
             options: io.shared.options.clone(),
             frame_bytes_max: io.shared.frame_bytes_max,
-            apply_inline: io.shared.apply_inline,
             may_restart: io.shared.may_restart,
         };
         io.run_shared(Queue::Machine(id), false, move || {

@@ -152,7 +152,6 @@ struct Shared {
     directory: GroupDirectory,
     options: Options,
     frame_bytes_max: u32,
-    apply_inline: bool,
     starts_at_newest_version: bool,
     random: ChaCha8Rng,
     /// The wall clock at the engine's start.
@@ -284,7 +283,6 @@ impl NamedGroups {
             directory: storage.group_directory(),
             options: options_for_many_groups(server.options.clone(), settings.frame_bytes_max),
             frame_bytes_max: settings.frame_bytes_max,
-            apply_inline: server.apply_inline,
             starts_at_newest_version: server.starts_at_newest_version,
             random,
             unix_ms,
