@@ -3,6 +3,7 @@
 mod groups;
 mod larger_than_memory;
 mod longest_wait;
+mod open_loop;
 
 use std::path::PathBuf;
 
@@ -19,6 +20,8 @@ enum Command {
     Table,
     /// Measure idle groups, failover and throughput with one process per host
     Groups(groups::bench::Options),
+    /// Measure the latency of writes that arrive at a steady rate
+    OpenLoop(open_loop::Options),
     /// Measure how long a write waits while a cluster takes snapshots of a large state
     LongestWait {
         #[arg(value_parser = value_parser!(u8).range(1..=9))]
@@ -54,6 +57,7 @@ fn main() -> Result<()> {
     match Command::parse() {
         Command::Table => executor()?.block_on(groups::example(tempfile::tempdir()?.path())),
         Command::Groups(options) => executor()?.block_on(groups::bench::run(options)),
+        Command::OpenLoop(options) => open_loop::run(options),
         Command::LongestWait { servers, megabytes } => {
             longest_wait::run(servers.into(), megabytes * MEGABYTE)
         }
