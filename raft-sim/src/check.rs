@@ -125,7 +125,7 @@ fn check_schedules(
     seeds: Range<u64>,
     schedules: impl Fn(u64) -> Vec<Schedule> + Sync,
 ) {
-    let Some(found) = search(system, seeds, schedules, SHRINKING, &|_| ()) else { return };
+    let Some(found) = search(system, seeds, schedules, SHRINKING, true, &|_| ()) else { return };
     let Found { seed, text, .. } = &found;
     let next_step = found.save(system).map_or_else(identity, |path| replay_command(system, &path));
     panic!("{} failed with seed {seed}: {}\n\n{next_step}", system.name, text.trim_end());
@@ -155,15 +155,18 @@ impl Found {
 }
 
 /// Runs the `schedules` of each seed until one fails, and calls `on_pass` for those that do not.
+/// Unless the system `must_repeat` its runs exactly, a failure that does not recur is reported as it is.
 pub(crate) fn search(
     system: &System,
     seeds: Range<u64>,
     schedules: impl Fn(u64) -> Vec<Schedule> + Sync,
     shrinking: Limits,
+    must_repeat: bool,
     on_pass: &(dyn Fn(&RunStats) + Sync),
 ) -> Option<Found> {
     let (seed, (schedule, problem)) = first_of(seeds.clone(), |seed| {
-        let repeats = trial::is_rechecked(seed - seeds.start, seed);
+        let is_sampled = trial::is_rechecked(seed - seeds.start, seed);
+        let repeats = &|has_failed| must_repeat && (is_sampled || has_failed);
         let mut schedules = schedules(seed).into_iter();
         schedules.find_map(|schedule| find_problem(system, schedule, repeats, on_pass))
     })?;
@@ -202,14 +205,14 @@ enum Problem {
 fn find_problem(
     system: &System,
     schedule: Schedule,
-    repeats: bool,
+    repeats: &dyn Fn(bool) -> bool,
     on_pass: &dyn Fn(&RunStats),
 ) -> Option<(Schedule, Problem)> {
     let options = RunOptions::default();
     let first = watched::execute(system, &schedule, &options);
     let has_failed = !passes(&first.outcome);
 
-    if (repeats || has_failed) && !first.crash.as_ref().is_some_and(guard::Crash::hangs) {
+    if repeats(has_failed) && !first.crash.as_ref().is_some_and(guard::Crash::hangs) {
         let left = first.crash.clone().map_or_else(|| Ok(first.outcome.clone()), Err);
         let right = watched::run(system, &schedule, &options);
         if !trial::same(&left, &right) {
@@ -252,6 +255,10 @@ fn shrink_and_explain(
 
     let outcome =
         watched::execute(system, &schedule, &RunOptions { trace: true, ..options }).outcome;
+    if passes(&outcome) {
+        return (schedule, run.outcome.verdict.clone(), summary(&run.outcome));
+    }
+
     let verdict = summary(&outcome);
     let text = explanation(&schedule, &outcome);
     (schedule, outcome.verdict, format!("{verdict}\n{}\n\n{text}", shrunk.told()))

@@ -106,11 +106,17 @@ impl DriverTest {
     /// Returns the first failure, shrunk and explained. It is also a failure if the runs have not
     /// exercised an [`Activity`] that is not excluded.
     pub fn run(self) -> Result<(), Failure> {
-        self.run_adjusted(&[], |_| ())
+        self.run_adjusted(&[], |_| (), true)
     }
 
-    fn run_adjusted(self, ignored: &[Rule], adjust: fn(&mut Plan)) -> Result<(), Failure> {
-        let (seeds, excluded) = (self.seeds.clone(), self.excluded.clone());
+    /// Unless the driver `uses_only_host`, its runs may differ, and disk errors may never reach it.
+    fn run_adjusted(
+        self,
+        ignored: &[Rule],
+        adjust: fn(&mut Plan),
+        uses_only_host: bool,
+    ) -> Result<(), Failure> {
+        let (seeds, mut excluded) = (self.seeds.clone(), self.excluded.clone());
         let system = self.system().without_rules(ignored);
 
         let left_out = Activity::ALL.into_iter().filter(|activity| !activity.remains(&excluded));
@@ -126,12 +132,17 @@ impl DriverTest {
         let on_pass = |stats: &RunStats| {
             passed.lock().unwrap_or_else(PoisonError::into_inner).push(stats.clone());
         };
-        if let Some(found) = check::search(&system, seeds, schedules, SHRINKING, &on_pass) {
+        if let Some(found) =
+            check::search(&system, seeds, schedules, SHRINKING, uses_only_host, &on_pass)
+        {
             return Err(Failure::of(&system, &found));
         }
 
         let exercised = Exercised(passed.into_inner().unwrap_or_else(PoisonError::into_inner));
         println!("{}: {exercised}", system.name);
+        if !uses_only_host {
+            excluded.push(Activity::DiskErrors);
+        }
         exercised.check(&excluded)
     }
 }
@@ -156,7 +167,8 @@ pub struct BorrowedTest<'a, M> {
 }
 
 impl<M: Model> BorrowedTest<'_, M> {
-    /// Like [`DriverTest::run`], with each plan changed by `adjust`.
+    /// Like [`DriverTest::run`], with each plan changed by `adjust`. The driver may use real files
+    /// and random numbers of its own.
     pub fn run(&self, seeds: Range<u64>, adjust: fn(&mut Plan)) -> Result<(), Failure> {
         // The search runs on other threads, and sends each schedule to this one. `None` ends it.
         let (sender, schedules) = mpsc::sync_channel(0);
@@ -172,7 +184,7 @@ impl<M: Model> BorrowedTest<'_, M> {
         let ignored = self.ignored;
         std::thread::scope(|scope| {
             let search = scope.spawn(move || {
-                let result = guard::catch(|| test.run_adjusted(ignored, adjust));
+                let result = guard::catch(|| test.run_adjusted(ignored, adjust, false));
                 drop(sender.send(None));
                 result.unwrap_or_else(|panic| Err(Failure::plain(format!("the simulator {panic}"))))
             });

@@ -1,6 +1,8 @@
 //! Runs the driver conformance tests on a correct driver with snapshots, and on variants with
 //! injected bugs.
 
+use std::cell::Cell;
+
 use raft_core::{
     Apply, Boot, HardState, Input, Instant, Node, NodeId, Options, Output, ReceivedSnapshot,
     SendFailure, SnapshotTaken, StageId,
@@ -239,6 +241,21 @@ impl Driver for TestDriver {
 fn a_correct_driver_passes() {
     let kit = Kit::default().cases(sized(256));
     kit.driver(|id, disk, now| TestDriver::open(id, disk, now, Bug::None)).unwrap();
+}
+
+#[test]
+fn a_driver_may_differ_between_runs() {
+    let starts = Cell::new(0);
+    let open = |id, disk: Disk, now| {
+        // Like a random secret of the journal, which changes the election timeouts.
+        starts.set(starts.get() + 1);
+        if disk.read("journal")?.is_none() {
+            let (hard, members) = new_disk(id);
+            save(&disk, &mut Journal::new(hard, members, starts.get()), Bug::None)?;
+        }
+        TestDriver::open(id, disk, now, Bug::None)
+    };
+    Kit::default().cases(1).driver(open).unwrap();
 }
 
 #[test]
