@@ -495,22 +495,22 @@ pub enum HaltReason {
         index: LogIndex,
     },
     /// A member that must store full entries found one without its payload in its log, and
-    /// `Boot::stubs` did not declare it. Only witnesses, which vote but store no commands, are sent
+    /// the `Boot` did not include it. Only witnesses, which vote but store no commands, are sent
     /// such entries.
     StubWithoutData {
         /// The index of the entry that lacks its payload.
         index: LogIndex,
     },
-    /// The log contains a configuration, settings or skip entry that `Boot::marks` omitted, so this
-    /// node may have used outdated quorums or settings. Boot it again with a complete
-    /// `Boot::marks`.
+    /// The log contains a configuration, settings or skip entry that the `Boot` omitted, so this
+    /// node may have used outdated quorums or settings. Boot it again, and pass every entry of the
+    /// log to `Boot::from_log`.
     MarkNotTold {
         /// The index of the omitted entry.
         index: LogIndex,
     },
     /// The group has committed a decision to skip an entry that this node's state machine failed at
     /// or has already applied. This is not a storage fault. Discard the state machine, rebuild it
-    /// from the newest snapshot, and boot with `Boot::applied` set to the index of that snapshot.
+    /// from the newest snapshot, and boot without `Boot::with_applied`.
     SkipDecided {
         /// The index of the skipped entry.
         index: LogIndex,
@@ -558,13 +558,13 @@ impl fmt::Display for HaltReason {
             ),
             Self::StubWithoutData { index } => write!(
                 f,
-                "entry {index} is a witness's stub without data, but `Boot::stubs` is lower; \
-                 restart with the index of the last stub"
+                "entry {index} is a witness's stub without data, but was missing at boot; \
+                 restart, and pass every entry of the log to `Boot::from_log`"
             ),
             Self::MarkNotTold { index } => write!(
                 f,
-                "entry {index} is a configuration, settings or skip entry that is missing from \
-                 `Boot::marks`; restart with all such entries"
+                "entry {index} is a configuration, settings or skip entry that was missing at \
+                 boot; restart, and pass every entry of the log to `Boot::from_log`"
             ),
             Self::TooManyTerms => f.write_str(
                 "the log holds more terms than term_runs_max allows; raise the limit and \
@@ -678,9 +678,11 @@ pub enum OperationFailure {
     Unknown(UnknownReason),
     /// The target rejected the leadership transfer. This node is still the leader.
     Refused(TransferRefusal),
-    /// The leadership transfer timed out. This node is still the leader.
+    /// The leadership transfer timed out. This node is still the leader, but the target may yet take
+    /// over.
     TimedOut,
-    /// The leadership transfer was cancelled or replaced by another. This node is still the leader.
+    /// The leadership transfer was cancelled or replaced by another. This node is still the leader,
+    /// but the target may yet take over.
     Cancelled,
     /// A later change cancelled this one. There are three cases:
     ///

@@ -62,7 +62,8 @@ id! {
 
 /// The random id of one disk, by which peers notice a wipe that has kept its [`Incarnation`].
 ///
-/// The node chooses the id; see [`Boot::with_secret`](crate::Boot::with_secret).
+/// A new disk derives its id from the boot id, the seed and the time of its first boot, and keeps it
+/// in its [`HardState`](crate::HardState).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]

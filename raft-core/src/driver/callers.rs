@@ -89,12 +89,19 @@ pub enum End {
 impl End {
     /// Returns whether the request may have taken effect or may still do so. Never report such a
     /// request as failed, because a client that retries it can have it applied twice.
+    ///
+    /// That includes a leadership transfer that timed out or was cancelled, because its target may
+    /// already have been told to campaign.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
         matches!(
             self,
             Self::NotApplied(Outcome::Unknown(_))
-                | Self::Failed(OperationFailure::Unknown(_))
+                | Self::Failed(
+                    OperationFailure::Unknown(_)
+                        | OperationFailure::TimedOut
+                        | OperationFailure::Cancelled
+                )
                 | Self::Gone
         )
     }

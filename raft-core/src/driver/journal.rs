@@ -276,17 +276,23 @@ impl Journal {
     }
 
     /// Turns the journal of a copied disk into that of a new single-voter group, as
-    /// [`MemoryLog::fork`] does. Call this before booting. The first batch makes the change
-    /// durable.
+    /// [`MemoryLog::fork`] does. Call this before booting. The next batch makes the change
+    /// durable, and [`Journal::boot`] fails until then.
     ///
     /// # Errors
     /// Returns a [`ForkError`] if the disk cannot be forked. The journal is consumed, but its file
     /// is unchanged.
     pub fn fork(mut self, options: &Options, to: Fork) -> Result<Self, ForkError> {
         self.log.fork(options, to)?;
-        // Diverge from the file ids of the original journal, which may still be in use.
-        self.file = mix(self.file, to.plan_id);
+        // Diverge from the file ids of the original journal, which may still be in use. The id of
+        // a segment cannot, because it links the segment to the previous one.
+        if self.segments.is_none() {
+            self.file = mix(self.file, to.plan_id);
+        }
         self.needs_new_file = true;
+        if self.boot_phase == BootPhase::Durable {
+            self.boot_phase = BootPhase::NotDurable;
+        }
         Ok(self)
     }
 
@@ -343,9 +349,9 @@ impl Journal {
             BootPhase::Booted => return Err(DriverError::BootedAlready),
         }
 
-        // Derive the seed from the file id, which is random. Otherwise
-        // groups with the same node ids that restart together would use the same election timeouts.
-        Ok(self.log.boot(self.boot, mix(self.file, SEED_SALT)).with_secret(self.file))
+        // Derive the seed from the file id, which is random. Otherwise a wiped disk could repeat its
+        // id, and groups with the same node ids would use the same election timeouts.
+        Ok(self.log.boot(self.boot, mix(self.file, SEED_SALT)))
     }
 
     /// Applies a write to the in-memory log and queues it for the next batch. Call this for every
@@ -595,7 +601,8 @@ impl Journal {
         }
 
         self.in_flight = None;
-        if self.boot_phase == BootPhase::NotDurable {
+        // The journal may have been forked while the batch was being written.
+        if self.boot_phase == BootPhase::NotDurable && !self.needs_new_file {
             self.boot_phase = BootPhase::Durable;
         }
         self.base = self.base.max(batch.base);

@@ -20,7 +20,7 @@ use crate::{
     },
     storage::{Boot, HardState, fetch::FetchFailure, recover::BootError, write_queue::PersistAck},
     types::{BootId, LogIndex, LogPosition},
-    wire::journal::JournalWrite,
+    wire::journal::{JournalHead, JournalWrite},
 };
 
 /// The approximate size of an entry in a file in bytes, excluding its payload.
@@ -148,19 +148,17 @@ impl MemoryLog {
         Self { snapshot, base, ..Self::new(hard_state, configuration) }
     }
 
-    /// Continues with a journal segment that starts after `base` and has the given hard state and
-    /// snapshot. [`MemoryLog::check`] later detects any missing entries.
-    pub(super) fn continue_with_segment(
-        &mut self,
-        hard_state: HardState,
-        snapshot: Option<SnapshotMeta>,
-        base: LogIndex,
-    ) {
+    /// Continues with the journal segment that starts with `head`. [`MemoryLog::check`] later
+    /// detects any missing entries.
+    pub(super) fn continue_with_segment(&mut self, head: &JournalHead) {
+        let base = head.base;
+        let hard_state = head.hard_state.clone();
+        let snapshot = head.newest_snapshot();
+
         // If the log conflicts with a snapshot at `base`, it was reset when that snapshot was
-        // published.
-        let newest =
-            snapshot.as_ref().map(|meta| meta.position).filter(|position| position.index == base);
-        let fits = newest.is_none_or(|newest| self.position_at(base) == Some(newest));
+        // published. The same batch may have published newer ones.
+        let at_base = head.snapshot_at_base().map(|snapshot| snapshot.meta.position);
+        let fits = at_base.is_none_or(|position| self.position_at(base) == Some(position));
         if fits && self.base <= base && base <= self.last().index {
             self.truncate(base.next());
             self.hard_state = hard_state;

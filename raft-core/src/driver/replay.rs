@@ -8,7 +8,7 @@
 //! Any other invalid record is corruption and is reported as an error. Truncating the log there, as
 //! some implementations do, could forget a vote or an acknowledgement.
 
-use super::{error::JournalError, log::MemoryLog, snapshots::Snapshots};
+use super::{StoredSnapshot, error::JournalError, log::MemoryLog, snapshots::Snapshots};
 use crate::{
     base::rng::mix,
     snapshot::meta::SnapshotMeta,
@@ -85,7 +85,7 @@ impl Replay {
         let log = MemoryLog::with_base(
             head.hard_state.clone(),
             head.configuration.clone(),
-            newest_snapshot(&head),
+            head.newest_snapshot(),
             head.base,
         );
         let snapshots = Snapshots::new(head.snapshots.clone());
@@ -168,7 +168,7 @@ impl Replay {
             return Err(JournalError::Damaged { at });
         }
 
-        self.log.continue_with_segment(head.hard_state.clone(), newest_snapshot(&head), head.base);
+        self.log.continue_with_segment(&head);
         self.snapshots.known.clone_from(&head.snapshots);
 
         let previous_writes = Some(self.segment.writes);
@@ -260,8 +260,15 @@ fn read_head(file: &[u8]) -> Result<(JournalHead, usize), JournalError> {
     }
 }
 
-fn newest_snapshot(head: &JournalHead) -> Option<SnapshotMeta> {
-    head.snapshots.last().map(|snapshot| snapshot.meta.clone())
+impl JournalHead {
+    pub(super) fn newest_snapshot(&self) -> Option<SnapshotMeta> {
+        self.snapshots.last().map(|snapshot| snapshot.meta.clone())
+    }
+
+    /// Returns the snapshot that shows whether the log of the earlier segments was reset.
+    pub(super) fn snapshot_at_base(&self) -> Option<&StoredSnapshot> {
+        self.snapshots.iter().find(|snapshot| snapshot.meta.index() == self.base)
+    }
 }
 
 /// Merges the continuation record `next` into the partial write `before`. Returns `None` if they

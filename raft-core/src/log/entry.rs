@@ -66,7 +66,7 @@ impl EntryKind {
     }
 
     /// Returns whether this is a configuration, settings or skip entry. The node interprets these
-    /// *log markers* itself, so the driver must pass them in `Boot::marks` at startup.
+    /// *log markers* itself, so `Boot::from_log` needs their payloads.
     #[must_use]
     pub const fn is_mark(self) -> bool {
         matches!(self, Self::CONFIGURATION | Self::SETTINGS | Self::SKIP)

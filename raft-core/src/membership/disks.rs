@@ -10,7 +10,7 @@ use crate::{
     base::{identity::mint, lazy::Lazy, rng::mix},
     membership::configuration::Configuration,
     message::DiskBinding,
-    types::{DiskId, Incarnation, NodeId},
+    types::{BootId, DiskId, Incarnation, Instant, NodeId},
 };
 
 /// The salt of the hash that yields a disk id.
@@ -24,16 +24,18 @@ pub(crate) const BINDINGS_MAX: usize =
     2 * Configuration::VOTERS_MAX + Configuration::LEARNERS_MAX + FORMER_MIN;
 
 impl DiskId {
-    /// Derives the id of a new disk. It has only half of the hash, so it does not reveal `secret`.
-    pub(crate) fn from_secret(secret: u64) -> Self {
-        let id = (mint(DISK_ID_SALT, [secret]) >> 32) as u32;
+    /// Derives the id of a new disk from its first boot. The time tells disks apart whose driver
+    /// counts boots and has a fixed seed. The id has only half of the hash, so it does not reveal
+    /// the seed.
+    pub(crate) fn of_boot(boot_id: BootId, seed: u64, now: Instant) -> Self {
+        let id = (mint(DISK_ID_SALT, [seed, boot_id.0, now.0]) >> 32) as u32;
         Self(id.max(Self::CONTESTED.0.saturating_add(1)))
     }
 
     /// Returns whether `disk` may act under an incarnation that is bound to this id.
     ///
-    /// Only a new disk has a random id. Any other may be the bound disk after a downgrade, or after
-    /// a move to a store that did not keep the id.
+    /// Only a new disk has a random id. Any other may be the bound disk at protocol level 0, which
+    /// cannot state an id, or after a move to a store that did not keep the id.
     pub(crate) fn admits(self, disk: Self) -> bool {
         [self, Self::NONE, Self::INHERITED].contains(&disk)
     }
@@ -58,6 +60,11 @@ impl Bindings {
 
     pub(crate) fn get(&self, node: NodeId, incarnation: Incarnation) -> Option<DiskId> {
         find(&self.0, node, incarnation)
+    }
+
+    /// Returns whether any incarnation of `node` is bound.
+    pub(crate) fn has_node(&self, node: NodeId) -> bool {
+        self.0.iter().any(|binding| binding.node == node)
     }
 
     /// Returns whether [`Bindings::add`] would change nothing.

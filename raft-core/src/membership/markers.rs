@@ -21,7 +21,7 @@ use crate::{
 /// catching up stops accepting entries at this limit until it has applied some.
 const MARKERS_MAX: usize = 1_024;
 
-/// Returns whether `entry` is a log marker that the driver must include in `Boot::marks`. Settings
+/// Returns whether `entry` is a log marker that `BootState::marks` must include. Settings
 /// of version 0 are exempt, because every new leader appends them again.
 pub(crate) fn must_be_passed_at_boot(entry: &Entry) -> bool {
     match entry.kind {

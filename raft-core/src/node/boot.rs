@@ -21,7 +21,7 @@ use crate::{
         recover::{BootError, check_boot, committed, forget_old_terms, has_lost_entries},
         write_queue::{TrackedHardState, WriteQueue},
     },
-    types::{Instant, LogIndex, LogPosition, Role},
+    types::{DiskId, Instant, LogIndex, LogPosition, Role},
 };
 
 impl Node {
@@ -50,8 +50,9 @@ impl Node {
         let commit = committed(&boot);
         forget_old_terms(&options, &mut boot);
         // A unique incarnation identifies its disk already.
-        if !options.unique_incarnations {
-            boot.0.hard_state.name_disk(boot.0.new_disk);
+        if boot.wants_disk_id && !options.unique_incarnations {
+            let id = DiskId::of_boot(boot.boot_id, boot.seed, now);
+            boot.0.hard_state.name_disk(id);
         }
 
         let BootState {
@@ -69,7 +70,7 @@ impl Node {
             stubs,
             last_label,
             skipped,
-            new_disk: _,
+            wants_disk_id: _,
         } = boot.0;
 
         let settings = snapshot.as_ref().map_or_else(|| options.settings(), |meta| meta.settings);

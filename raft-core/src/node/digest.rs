@@ -147,6 +147,8 @@ fn add_peer(digest: &mut Digest, peer: &Peer, is_leader: bool) {
         may_hold_stubs,
         disk,
         knows_disks,
+        is_refused,
+        has_led,
         progress,
         silence,
         applied,
@@ -169,6 +171,8 @@ fn add_peer(digest: &mut Digest, peer: &Peer, is_leader: bool) {
         incarnation_unlisted,
         may_hold_stubs,
         disk,
+        is_refused,
+        has_led,
         replies,
     ));
     let Removal { departure, notify_at } = &**removal;

@@ -145,6 +145,9 @@ impl Node {
             self.set_reply_incarnation(from, from_incarnation, from_current_leader);
         }
         self.on_disk_heard(sender, term);
+        if from_leader && term == self.hard.term {
+            self.on_leading_disk_heard(from);
+        }
         Ok(())
     }
 

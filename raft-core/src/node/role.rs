@@ -56,6 +56,7 @@ impl Node {
             peer.replies = Default::default();
             peer.request_due = false;
             peer.granted = None;
+            peer.has_led = false;
         }
 
         self.changed(Changed::TERM);

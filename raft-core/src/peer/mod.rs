@@ -61,6 +61,11 @@ pub(crate) struct Peer {
     pub(crate) disk: DiskId,
     /// While leading: whether the peer has shown that it has stored this node's bindings.
     pub(crate) knows_disks: bool,
+    /// Whether the peer's latest message came from a wiped disk.
+    pub(crate) is_refused: bool,
+    /// Whether an admitted disk of the peer has sent a leader's message in the current term. Only a
+    /// node whose disk has an id records this.
+    pub(crate) has_led: bool,
     /// The replication progress. Valid only on a leader.
     pub(crate) progress: Progress,
     /// Whether the peer is responsive. Valid only on a leader.
@@ -119,6 +124,8 @@ impl Peer {
             may_hold_stubs: false,
             disk: DiskId::NONE,
             knows_disks: false,
+            is_refused: false,
+            has_led: false,
             replied_at: OptionalInstant::NONE,
             content: Content::Full,
             counts_from: LogIndex::ZERO,

@@ -92,7 +92,7 @@ pub struct HardState {
     /// returns. Allocated lazily, because the list is empty in most groups.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) markers: Lazy<Vec<LogIndex>>,
-    /// The id of this disk, which the node chooses at a boot [with a secret](Boot::with_secret).
+    /// The id of this disk, which the node chooses at its first boot.
     #[cfg_attr(feature = "serde", serde(default))]
     pub disk: DiskId,
     /// The disks of the peers, which [`HardState::disk_of`] looks up.
@@ -203,7 +203,7 @@ impl HardState {
     /// That needs no write of its own. A new disk stores the id with its first term, before which
     /// no peer binds it, and a used disk gets the same id at every boot.
     pub(crate) fn name_disk(&mut self, new: DiskId) {
-        if self.disk == DiskId::NONE && new != DiskId::NONE {
+        if self.disk == DiskId::NONE {
             self.disk = if self.term == Term::ZERO { new } else { DiskId::INHERITED };
         }
     }
@@ -274,7 +274,8 @@ pub struct BootState {
     /// The node cannot detect reuse, and could then accept reports meant for an earlier boot.
     pub boot_id: BootId,
     /// The seed for randomized election timeouts. Use a different one for each node and group, or
-    /// split votes become more frequent.
+    /// split votes become more frequent. A random one is best, because a new disk also derives its
+    /// [`DiskId`] from it.
     pub seed: u64,
     /// The newest hard state on disk. Never substitute an older one.
     pub hard_state: HardState,
@@ -313,9 +314,17 @@ pub struct BootState {
     /// The indexes between the snapshot and `applied` that the state machine was told to skip
     /// ([`crate::Apply::skipped`]). Empty for an in-memory state machine.
     pub skipped: Vec<LogIndex>,
-    /// The id that the disk gets if it is new, from [`Boot::with_secret`].
+    /// Whether the node gives its disk a [`DiskId`], which it does unless a test uses [`Boot::new`].
     #[cfg_attr(feature = "serde", serde(default))]
-    pub(crate) new_disk: DiskId,
+    pub(crate) wants_disk_id: bool,
+}
+
+impl BootState {
+    /// Gives the disk of a test a [`DiskId`], as every other disk has.
+    #[doc(hidden)]
+    pub const fn request_disk_id(&mut self) {
+        self.wants_disk_id = true;
+    }
 }
 
 impl Boot {
@@ -323,7 +332,7 @@ impl Boot {
     ///
     /// This starts a group without `Node::bootstrap`, and is intended for tests. Every member must
     /// be given the same configuration and cluster id. Differing configurations are not detected
-    /// and can lead to two leaders.
+    /// and can lead to two leaders. The disk gets no [`DiskId`], so its wipe is not detected either.
     #[must_use]
     pub const fn new(
         boot_id: BootId,
@@ -346,20 +355,8 @@ impl Boot {
             stubs: LogIndex::ZERO,
             last_label: Some(0),
             skipped: Vec::new(),
-            new_disk: DiskId::NONE,
+            wants_disk_id: false,
         })
-    }
-
-    /// Supplies the random number from which a new disk derives its [`DiskId`], so that its peers
-    /// notice if it is ever wiped and keeps its incarnation. `driver::Journal::boot` does this.
-    ///
-    /// Call this at every boot. `secret` need not be stored, but must differ between the disks of a
-    /// node. Store the hard state whole, as [`HardState::encode`] returns it, because it holds the
-    /// ids of all disks.
-    #[must_use]
-    pub fn with_secret(mut self, secret: u64) -> Self {
-        self.0.new_disk = DiskId::from_secret(secret);
-        self
     }
 
     /// Creates the boot state by scanning `log`, which must yield all entries on disk in order.
@@ -380,6 +377,7 @@ impl Boot {
         log: impl IntoIterator<Item = (LogPosition, E)>,
     ) -> Self {
         let mut boot = Self::new(boot_id, seed, hard_state, configuration);
+        boot.0.request_disk_id();
         let covered = snapshot.as_ref().map_or(LogIndex::ZERO, |meta| meta.index());
         if let Some(meta) = snapshot {
             boot = boot.with_snapshot(meta);
@@ -410,7 +408,9 @@ impl Boot {
     /// until it is bootstrapped or a leader adds it to a group.
     #[must_use]
     pub fn blank(boot_id: BootId, seed: u64, hard_state: HardState) -> Self {
-        Self::new(boot_id, seed, hard_state, Configuration::default())
+        let mut boot = Self::new(boot_id, seed, hard_state, Configuration::default());
+        boot.0.request_disk_id();
+        boot
     }
 
     /// Sets the index up to which a persistent state machine has durably applied the log.

@@ -125,7 +125,18 @@ impl Scan {
                 // Continue as if the segment before the last one had just been written.
                 let number = replay.previous_writes();
                 let written = segments.reopen_last();
-                Journal { number, written, ..Journal::recovered(replay.finish()?) }
+                let at_base = replay.head().snapshot_at_base().cloned();
+                let mut recovered = replay.finish()?;
+
+                // The new header must still show a reset, because the earlier segments may outlive
+                // this boot too.
+                if let Some(snapshot) = at_base
+                    && recovered.log.first() == snapshot.meta.index().next()
+                    && !recovered.snapshots.known.contains(&snapshot)
+                {
+                    recovered.snapshots.known.insert(0, snapshot);
+                }
+                Journal { number, written, ..Journal::recovered(recovered) }
             }
             None if snapshots.is_empty() => new,
             // Snapshot data is stored only after the first segment is durable.
@@ -135,5 +146,76 @@ impl Scan {
         journal.segments = Some(segments);
         snapshots.into_iter().for_each(|file| journal.snapshots.discard(file));
         Ok(journal)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::{collections::BTreeMap, format, string::String, vec};
+
+    use super::*;
+    use crate::{
+        driver::StoredSnapshot,
+        log::{Entry, Run},
+        membership::configuration::Configuration,
+        options::Options,
+        snapshot::meta::SnapshotMeta,
+        storage::HardState,
+        types::{ClusterId, GroupId, Incarnation, LogIndex, LogPosition, NodeId, Term},
+        wire::journal::JournalWrite,
+    };
+
+    type Files = BTreeMap<String, Vec<u8>>;
+
+    fn open(files: &Files) -> Journal {
+        let mut scan = Scan::new(files.keys(), 0);
+        while let Some(segment) = scan.wanted() {
+            scan = scan.push(&files[&format!("{segment}")]).unwrap();
+        }
+        let hard = HardState::new(ClusterId(1), GroupId(1), NodeId(1), Incarnation(1));
+        scan.finish(Journal::new(hard, Configuration::default(), 7)).unwrap()
+    }
+
+    /// Writes one batch, and deletes no obsolete segment.
+    fn save(journal: &mut Journal, files: &mut Files, writes: Vec<JournalWrite>) {
+        for write in writes {
+            journal.log.apply(&write).unwrap();
+            journal.enqueue(write);
+        }
+        let batch = journal.next_batch().unwrap();
+        assert!(batch.is_new_file());
+        files.insert(format!("{}", batch.segment()), batch.pieces().flatten().collect());
+        journal.synced(batch).unwrap();
+    }
+
+    fn append(term: u64, first: u64) -> JournalWrite {
+        let run = Run::seal(Term(term), LogIndex(first), vec![Entry::default(); 4]).unwrap();
+        JournalWrite { entries: run.into(), ..JournalWrite::default() }
+    }
+
+    fn publish(index: u64, empty_log: bool) -> JournalWrite {
+        let position = LogPosition::new(Term(2), LogIndex(index));
+        let voters = Configuration::new([NodeId(1)]).unwrap();
+        let meta = SnapshotMeta::empty(position, voters, Options::default().settings(), 0);
+        let snapshot = Some(StoredSnapshot { stage: None, meta });
+        JournalWrite { snapshot, empty_log, ..JournalWrite::default() }
+    }
+
+    #[test]
+    fn a_log_stays_reset_although_its_segments_remain() {
+        for newest in 2..=5 {
+            let mut files = Files::new();
+            let mut journal = open(&files);
+            save(&mut journal, &mut files, vec![append(1, 1)]);
+            let mut writes = vec![publish(2, true), append(2, 3)];
+            writes.extend((3..=newest).map(|index| publish(index, false)));
+            save(&mut journal, &mut files, writes);
+
+            for boot in 0..3 {
+                let mut journal = open(&files);
+                assert_eq!(journal.log.first(), LogIndex(3), "snapshot {newest}, boot {boot}");
+                save(&mut journal, &mut files, Vec::new());
+            }
+        }
     }
 }

@@ -4,6 +4,8 @@
 //! sender's incarnation to that disk, in the hard state. Followers rarely hear from each other, so
 //! a leader also exchanges its bindings with each peer. A message from any other disk takes no
 //! effect, and is answered with the bindings, from which that disk learns to quarantine itself.
+//!
+//! A snapshot names no disk, so the messages before it must vouch for its sender.
 
 use crate::{
     error::Rejected,
@@ -14,7 +16,7 @@ use crate::{
     peer::Peer,
     role::state::RoleState,
     storage::DisableReason,
-    types::{DiskId, Incarnation, Role, Term},
+    types::{DiskId, Incarnation, NodeId, Role, Term},
 };
 
 impl Node {
@@ -23,6 +25,30 @@ impl Node {
         let bound = self.hard.disk_of(envelope.from, envelope.from_incarnation);
         bound.is_some_and(|disk| !disk.admits(envelope.from_disk))
             && self.check_address(envelope).is_ok()
+    }
+
+    /// Returns whether a snapshot that `from` has sent in `term` may come from a wiped disk.
+    ///
+    /// A leader keeps sending heartbeats during a transfer, so a genuine snapshot follows a message
+    /// of its term's leader, or is sent again after one.
+    pub(crate) fn doubts_snapshot_of(&self, from: NodeId, term: Term) -> bool {
+        if !self.hard.bindings.has_node(from) {
+            return false;
+        }
+
+        let peer = self.peer(from);
+        // A transfer can delay heartbeats for so long that this node has given up on its leader.
+        let knows_leader = self.leader.is_some() || peer.is_some_and(|peer| peer.has_led);
+        term != self.hard.term || !knows_leader || peer.is_some_and(|peer| peer.is_refused)
+    }
+
+    /// Records that an admitted disk of `leader` leads the current term.
+    pub(crate) fn on_leading_disk_heard(&mut self, leader: NodeId) {
+        if self.hard.disk != DiskId::NONE
+            && let Some(peer) = self.peer_mut(leader)
+        {
+            peer.has_led = true;
+        }
     }
 
     /// Tells the sender of `envelope` that it was wiped, and lets a leader report that.
@@ -41,6 +67,9 @@ impl Node {
         self.leave_fast_path();
         let Some(peer) = self.peer_mut(envelope.from) else { return };
         peer.replies.queue_disks();
+        peer.is_refused = true;
+        // Make the next message of the bound disk take the slow path, which clears the flag.
+        peer.disk = DiskId::NONE;
 
         if let Some(round) = round
             && peer.incarnation == envelope.from_incarnation
@@ -62,6 +91,9 @@ impl Node {
         if sender.disk != DiskId::NONE {
             self.bind(sender);
         }
+        if let Some(peer) = self.peer_mut(sender.node) {
+            peer.is_refused = false;
+        }
         if let Some(peer) = self.peer_mut(sender.node)
             && peer.incarnation == sender.incarnation
             && peer.disk != sender.disk
@@ -79,11 +111,13 @@ impl Node {
         }
 
         self.hard.change(&mut self.writes).bindings.add(binding, &self.configuration);
+        let bound = self.hard.disk_of(binding.node, binding.incarnation);
         self.leave_fast_path();
         for peer in &mut self.peers {
             peer.knows_disks = false;
             if peer.id == binding.node && peer.incarnation == binding.incarnation {
                 // The disk that was heard last may no longer be admitted.
+                peer.is_refused |= bound.is_some_and(|disk| !disk.admits(peer.disk));
                 peer.disk = DiskId::NONE;
             }
         }
@@ -95,6 +129,7 @@ impl Node {
         self.hard.change(&mut self.writes).bindings = Bindings::new();
         for peer in &mut self.peers {
             peer.disk = DiskId::NONE;
+            peer.is_refused = false;
         }
     }
 

@@ -5,7 +5,7 @@
 //! committed locally is discarded, unless it replaces stubs or corrupt entries.
 //!
 //! A snapshot holds only committed state, so any member may send one. Unlike an `InstallMeta` message, it
-//! therefore does not show who leads.
+//! therefore does not show who leads. It is discarded if its sender may be a wiped disk.
 
 use crate::{
     error::Rejected,
@@ -72,6 +72,12 @@ impl Node {
         if term < self.hard.term {
             self.admit_non_member(from);
             self.queue_stale_reply(from);
+            self.snapshots.discard(stage);
+            return Ok(());
+        }
+
+        if self.doubts_snapshot_of(from, term) {
+            self.note(Note::SnapshotJudged { index: meta.index(), taken: false });
             self.snapshots.discard(stage);
             return Ok(());
         }

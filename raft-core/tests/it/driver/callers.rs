@@ -131,6 +131,10 @@ fn each_output_ends_exactly_the_callers_that_it_names() {
     assert_eq!(ended(end(Ok(index))), [(207, End::Done(index))]);
     let failure = OperationFailure::TimedOut;
     assert_eq!(ended(end(Err(failure))), [(207, End::Failed(failure))]);
+    assert!(
+        End::Failed(failure).is_unknown() && End::Failed(OperationFailure::Cancelled).is_unknown()
+    );
+    assert!(!End::Failed(OperationFailure::Superseded).is_unknown());
 
     let outcome = Outcome::Unknown(UnknownReason::LeadershipLost);
     let range = Output::Outcome { first: Ticket(9), count: 5, outcome };

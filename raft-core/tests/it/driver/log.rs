@@ -1,9 +1,11 @@
 //! Tests the reads of `MemoryLog` and each misuse that it reports.
 
+use std::collections::BTreeSet;
+
 use raft_core::{
-    Boot, BootId, ClusterId, Configuration, Entries, Entry, EntryKind, FetchFailure, GroupId,
-    HardState, Incarnation, Input, Instant, LogIndex, LogPosition, Node, NodeId, Options, Output,
-    Persist, SnapshotMeta, Term, driver::DriverError, driver::MemoryLog,
+    Boot, BootId, ClusterId, Configuration, DiskId, Entries, Entry, EntryKind, FetchFailure,
+    GroupId, HardState, Incarnation, Input, Instant, LogIndex, LogPosition, Node, NodeId, Options,
+    Output, Persist, SnapshotMeta, Term, driver::DriverError, driver::MemoryLog,
 };
 
 fn hard(node: u64, term: u64) -> HardState {
@@ -161,4 +163,24 @@ fn only_what_a_snapshot_covers_is_dropped() {
         assert_eq!(log.compact_to(LogIndex(upto)), Ok(()));
         assert_eq!((log.first(), log.last()), (LogIndex(first), at(2, 4)));
     }
+}
+
+#[test]
+fn a_new_disk_gets_an_id_from_whatever_differs_between_boots() {
+    let disk_id = |(boot_id, seed, now)| {
+        let mut log = MemoryLog::new(hard(1, 0), Configuration::new([NodeId(1)]).unwrap());
+        let boot = log.boot(BootId(boot_id), seed);
+        let mut node = Node::boot(Options::default(), boot, Instant(now)).unwrap();
+        node.step(node.deadline().unwrap(), Input::Tick).unwrap();
+        while let Some(output) = node.poll() {
+            if let Output::Persist(write) = output {
+                log.write(&write).unwrap();
+            }
+        }
+        log.hard_state().disk.0
+    };
+
+    let ids = [(1, 1, 0), (2, 1, 0), (1, 2, 0), (1, 1, 1)].map(disk_id);
+    assert!(ids.iter().all(|id| *id > DiskId::INHERITED.0));
+    assert_eq!(BTreeSet::from(ids).len(), ids.len());
 }

@@ -1,9 +1,9 @@
 //! A scan keeps little in memory, and tells a torn write from corruption.
 
 use raft_core::{
-    ClusterId, Configuration, GroupId, HardState, Incarnation, Input, Instant, Node, NodeId,
-    Options, Output, Run,
-    driver::{Journal, JournalError, Scan},
+    ClusterId, Configuration, DiskId, Fork, GroupId, HardState, Incarnation, Input, Instant, Node,
+    NodeId, Options, Output, Run,
+    driver::{DriverError, Journal, JournalError, Scan},
 };
 
 use crate::driver::host::Host;
@@ -159,4 +159,38 @@ fn a_truncated_segment_is_corruption() {
     let mut truncated = files;
     truncated.last_mut().unwrap().truncate(40);
     assert!(matches!(open(&truncated), Err(JournalError::Damaged { .. })), "within its header");
+}
+
+#[test]
+fn a_fork_is_recovered_whenever_it_was_made() {
+    let to = Fork { group: GroupId(9), node: NodeId(4), incarnation: Incarnation(1), plan_id: 3 };
+    let fork = |journal: Journal| journal.fork(&Options::default(), to).unwrap();
+
+    for moment in ["before", "during", "after"] {
+        let mut files = write_segments(|_, _| {});
+        let mut journal = open(&files).unwrap();
+        assert_ne!(journal.log().hard_state().disk, DiskId::NONE);
+        if moment == "before" {
+            journal = fork(journal);
+        }
+        let first = journal.next_batch().unwrap();
+        *files.last_mut().unwrap() = first.pieces().flatten().collect();
+        if moment == "during" {
+            journal = fork(journal);
+        }
+        journal.synced(first).unwrap();
+        if moment == "after" {
+            journal = fork(journal);
+        }
+
+        if moment != "before" {
+            assert_eq!(journal.boot(), Err(DriverError::BootNotDurable), "{moment}");
+            let second = journal.next_batch().unwrap();
+            files.push(second.pieces().flatten().collect());
+            journal.synced(second).unwrap();
+        }
+        let boot = journal.boot().unwrap();
+        assert_eq!((boot.hard_state.node, boot.hard_state.disk), (to.node, DiskId::NONE));
+        assert_eq!(open(&files).unwrap().log().inspect(), journal.log().inspect(), "{moment}");
+    }
 }

@@ -193,7 +193,9 @@ impl Host {
         let log = self.journal.log();
         assert_eq!(*log.hard_state(), self.reference.hard);
         let boot = log.clone().boot(raft_core::BootId(1), 1);
-        assert_eq!(boot, self.reference.boot(1, voters));
+        let mut expected = self.reference.boot(1, voters);
+        expected.tamper().request_disk_id();
+        assert_eq!(boot, expected);
     }
 }
 

@@ -1,8 +1,9 @@
 //! Tests of a wiped disk that keeps its incarnation, in groups whose disks have ids.
 
 use raft_core::{
-    Bootstrap, ConfigAction, Configuration, DisableReason, DiskId, Envelope, HardState,
-    Incarnation, Input, Lifecycle, LogIndex, Message, NodeId, Options, RecoveryPlan, Role, inspect,
+    BootState, Bootstrap, ConfigAction, Configuration, DisableReason, DiskId, Envelope, Fork,
+    GroupId, HardState, Incarnation, Input, Lifecycle, LogIndex, Message, NodeId, Options,
+    RecoveryPlan, Role, SnapshotMeta, Term, fork, inspect,
 };
 
 use crate::{
@@ -10,11 +11,10 @@ use crate::{
     rig::*,
 };
 
-/// Boots node `id` with a secret that differs from that of every earlier boot.
+/// Boots node `id` so that its disk gets an id.
 fn start(rig: &mut Rig, id: u64) {
     rig.advance_clock(1);
-    let secret = rig.now.0;
-    rig.restart_with(id, |boot| *boot = boot.clone().with_secret(secret)).unwrap();
+    rig.restart_with(id, BootState::request_disk_id).unwrap();
 }
 
 /// Cuts the power of node `id`, and boots it from what its disk has encoded.
@@ -299,13 +299,13 @@ fn disks_of_an_earlier_release_are_protected_after_a_rolling_upgrade() {
 #[test]
 fn a_store_that_drops_the_ids_raises_no_alarm() {
     let mut rig = group();
-    for has_secret in [false, true] {
+    for has_id in [false, true] {
         rig.crash(2, 0);
         let stored = rig.at(2).disk.hard.clone();
         let hard = &mut rig.at(2).disk.hard;
         *hard = hard_state(2);
         (hard.term, hard.vote) = (stored.term, stored.vote);
-        if has_secret {
+        if has_id {
             start(&mut rig, 2)
         } else {
             rig.restart(2)
@@ -352,4 +352,75 @@ fn a_recovery_binds_the_survivors_anew() {
     rig.run(3 * SECOND);
     assert_eq!(rig.commit(2), rig.node(1).last().index.0);
     assert!(knows(&mut rig, 1, 2));
+}
+
+#[test]
+fn a_fork_forgets_all_disks() {
+    let mut rig = group();
+    assert!(knows(&mut rig, 2, 1));
+
+    let voters = rig.voters.clone();
+    let to = Fork { group: GroupId(9), node: NodeId(4), incarnation: Incarnation(1), plan_id: 3 };
+    let forked = fork(&Options::default(), rig.at(2).disk.boot(99, &voters), to).unwrap();
+    let hard = &forked.boot.hard_state;
+    assert_eq!(hard.disk, DiskId::NONE);
+    assert_eq!(hard.disk_of(NodeId(1), hard_state(1).incarnation), None);
+}
+
+/// Returns whether n3 takes a snapshot beyond its log that `from` has sent in `term`.
+fn takes_snapshot(rig: &mut Rig, from: u64, term: u64) -> bool {
+    let settings = Options::default().settings();
+    let meta = SnapshotMeta::empty(at(term, 50), rig.voters.clone(), settings, 0);
+    rig.stage(3, Image::without_data(meta), from, term).unwrap();
+    assert!(rig.at(3).disk.stages.is_empty(), "the stage is published or discarded");
+    rig.node(3).last().index == LogIndex(50)
+}
+
+#[test]
+fn a_snapshot_alone_neither_raises_the_term_nor_replaces_the_log() {
+    let mut rig = group();
+    assert!(!takes_snapshot(&mut rig, 2, 2));
+    assert_eq!(rig.node(3).term(), Term(1));
+
+    // A wiped disk can win the same term again.
+    restart(&mut rig, 3);
+    assert!(!takes_snapshot(&mut rig, 1, 1) && !takes_snapshot(&mut rig, 2, 1));
+
+    rig.run(SECOND);
+    assert!(takes_snapshot(&mut rig, 1, 1));
+}
+
+#[test]
+fn a_snapshot_is_discarded_after_a_message_of_a_wiped_disk() {
+    for from in [1, 2] {
+        let mut rig = group();
+        let heartbeat = envelope(from, 3, 1, append((0, 0), &[], 0, 1));
+        rig.receive(Envelope { from_disk: DiskId(77), ..heartbeat }).unwrap();
+        assert!(!takes_snapshot(&mut rig, from, 1));
+
+        rig.run(SECOND);
+        assert!(takes_snapshot(&mut rig, 1, 1));
+    }
+}
+
+#[test]
+fn a_snapshot_may_come_from_a_follower_or_outlast_the_election_timeout() {
+    assert!(takes_snapshot(&mut group(), 2, 1));
+
+    let mut rig = group();
+    rig.expire(3);
+    assert!(!takes_snapshot(&mut rig, 2, 1));
+    assert!(takes_snapshot(&mut rig, 1, 1));
+}
+
+#[test]
+fn a_new_member_joins_by_snapshot() {
+    let mut rig = group_with(3, with(|options| options.snapshot_keep_entries = 0));
+    rig.propose(1, "x");
+    rig.run(SECOND);
+    rig.step(1, Input::TakeSnapshot).unwrap();
+    rig.step(1, Input::Compact(LogIndex(rig.commit(1)))).unwrap();
+
+    let id = join(&mut rig, add_voter);
+    assert!(rig.node(id).snapshot().is_some_and(|meta| meta.size_bytes > 0));
 }

@@ -50,8 +50,8 @@ pub struct Told<'a> {
     /// Whether the disk was wiped by an operator who knows that the group still exists. The node
     /// then starts without a configuration and waits to join.
     pub emptied: bool,
-    /// The random number from which a new disk derives its id, if the disks of this run have ids.
-    pub secret: Option<u64>,
+    /// Whether the disks of this run have ids.
+    pub has_disk_ids: bool,
     /// The plan of the whole group, if this node runs with a different one.
     pub group: Option<&'a Plan>,
 }

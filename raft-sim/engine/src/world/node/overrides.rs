@@ -127,7 +127,7 @@ impl World<'_> {
             no_marks: overrides.no_marks,
             words: host.disk.encoded_hard.as_ref(),
             emptied: host.condition.emptied,
-            secret: has_disk_ids.then_some(start.seed),
+            has_disk_ids,
             log_bytes: overrides.log_bytes,
             tuning: overrides.tuning,
             group: overrides.plan.is_some().then_some(&self.schedule.plan),

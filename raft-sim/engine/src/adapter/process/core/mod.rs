@@ -271,8 +271,8 @@ fn apply_overrides(mut boot: Boot, overrides: &Told<'_>) -> Result<Boot, BootRef
         (stored.disabled, stored.joined, stored.mark) = (own.disabled, own.joined, own.mark);
         boot.tamper().hard_state = stored;
     }
-    if let Some(secret) = overrides.secret {
-        boot = boot.with_secret(secret);
+    if overrides.has_disk_ids {
+        boot.tamper().request_disk_id();
     }
     Ok(boot)
 }
