@@ -11,10 +11,12 @@ use super::{
     frame::{HEADER_BYTES, kind, write_frame},
     typed::{Delivery, HEAD_BYTES_MAX, Stamp, read_value, write_head, write_value},
 };
-use crate::Message;
+use crate::{Message, engine::Settings};
 
 /// The size at which a batch or its replies are cut, so that they delay other frames only briefly.
 const BATCH_BYTES: usize = 256 << 10;
+/// The most bytes of replies in a response: what a client accepts from a server, less room for the heads.
+const REPLIES_BYTES_MAX: usize = Settings::FRAME_BYTES_MAX as usize - (1 << 20);
 
 /// Returns the size that the frame of a batch should not exceed, given the limit of its receiver.
 pub(crate) fn bytes_max(frame_bytes_max: usize) -> usize {
@@ -78,8 +80,8 @@ pub(crate) fn encode_request<C: Message>(
 }
 
 impl Delivery {
-    /// Returns the frame of an [`Answer::Batch`]. It leaves out the responses that do not fit, which the
-    /// client then gets from its session by repeating their commands.
+    /// Returns the frame of an [`Answer::Batch`]. The frame limit applies to each reply and not to their sum,
+    /// because the session may not have cached a reply that is left for a retry.
     pub(super) fn encode_batch<R: Message>(
         self,
         tag: Tag,
@@ -100,7 +102,7 @@ impl Delivery {
                 items.truncate(start);
             }
 
-            if !heads.is_empty() && items.len() > self.frame_bytes_max {
+            if !heads.is_empty() && items.len() > REPLIES_BYTES_MAX {
                 items.truncate(start);
                 break;
             }
@@ -171,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn an_oversized_reply_is_lost_alone_and_the_replies_beyond_a_frame_are_left_for_a_retry() {
+    fn an_oversized_reply_is_lost_alone_and_the_others_may_exceed_a_frame_together() {
         let reply = |bytes| Response::Reply("x".repeat(bytes));
         let responses = [reply(60), reply(200), Response::Skipped, reply(10), reply(60)];
 
@@ -181,9 +183,9 @@ mod tests {
             let (_, content) = postcard::take_from_bytes::<Tag>(frame::split(&frame).1).unwrap();
 
             let lost = Response::ReplyLost { digest: 0 };
-            let responses = vec![reply(60), lost, Response::Skipped, reply(10)];
+            let responses = vec![reply(60), lost, Response::Skipped, reply(10), reply(60)];
             let expected =
-                Answer::<String, ()>::Batch { responses, window: 9, is_rest_unknown: true };
+                Answer::<String, ()>::Batch { responses, window: 9, is_rest_unknown: false };
             assert_eq!(decode_answer(content, encoding), Some(expected));
         }
     }
