@@ -25,7 +25,7 @@ pub(crate) fn complete<T>(reply: Reply<T>, result: Result<T>) {
 }
 
 /// The time limit of a call.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Timeout {
     #[default]
     Default,

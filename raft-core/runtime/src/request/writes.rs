@@ -17,12 +17,13 @@ use super::{
 };
 use crate::{Error, Result, util::lock};
 
-/// Writes that were submitted one after the other for the same session.
+/// Writes that were submitted one after the other for the same session. They have the same timeout, so
+/// that no command is first sent after its caller has timed out.
 pub(crate) struct Batch<M: Machine> {
     /// The key of an explicit session, or `None` for the implicit one.
     pub(crate) session: Option<u64>,
     pub(crate) commands: PerCall<M::Command>,
-    pub(crate) timeouts: PerCall<Timeout>,
+    pub(crate) timeout: Timeout,
     pub(crate) replies: Replies<M::Reply>,
 }
 
@@ -75,20 +76,20 @@ impl<M: Machine> WriteQueue<M> {
 
         let capacity = queue.usual_size;
         let batch = match queue.batches.last_mut() {
-            Some(last) if last.session == session && !last.is_full() => last,
+            Some(last) if last.session == session && last.timeout == timeout && !last.is_full() => {
+                last
+            }
             _ => queue.batches.push_mut(Batch {
                 session,
                 commands: PerCall::new(),
-                timeouts: PerCall::new(),
+                timeout,
                 replies: Replies::new(),
             }),
         };
         if batch.commands.len() == 1 {
             batch.commands.reserve(capacity);
-            batch.timeouts.reserve(capacity);
         }
         batch.commands.push(command);
-        batch.timeouts.push(timeout);
         let place = batch.replies.add_call();
 
         let is_news = batch.commands.len() == 1 || batch.is_full();

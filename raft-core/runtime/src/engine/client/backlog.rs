@@ -7,7 +7,7 @@ use raft_core::Instant;
 use crate::request::mailbox::CALLS_MAX;
 
 /// The minimum time between two searches for expired calls, which keeps their total cost linear.
-pub(super) const SEARCH_INTERVAL_NS: u64 = 10_000_000;
+const SEARCH_INTERVAL_NS: u64 = 10_000_000;
 
 pub(super) struct Backlog<T> {
     calls: VecDeque<(Instant, T)>,
@@ -67,19 +67,6 @@ impl<T> Backlog<T> {
         self.calls = waiting;
         self.plan_search(now);
         expired.into_iter().map(|(_, call)| call).collect()
-    }
-
-    /// Passes each entry to `expire` if a search is due, for entries that consist of several calls. `expire`
-    /// returns the entry's next deadline, or `None` to remove it.
-    pub(super) fn expire_with(
-        &mut self,
-        now: Instant,
-        mut expire: impl FnMut(&mut T) -> Option<Instant>,
-    ) {
-        if self.deadline().is_some_and(|at| at <= now) {
-            self.calls.retain_mut(|(at, calls)| expire(calls).map(|next| *at = next).is_some());
-            self.plan_search(now);
-        }
     }
 
     fn plan_search(&mut self, now: Instant) {

@@ -242,7 +242,7 @@ impl<M: Replicated> Writer<M> {
 
     fn expire(&mut self, context: &Context<'_>) {
         let is_full = self.reopen_at.is_some() && self.implicit.is_none();
-        self.batches.expire(context, || {
+        self.batches.expire(context.now, || {
             if is_full { Error::SessionEnded(SessionEnd::TooMany) } else { context.timed_out() }
         });
 

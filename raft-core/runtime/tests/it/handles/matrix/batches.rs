@@ -21,7 +21,7 @@ matrix!(
     each_caller_gets_its_own_reply_whatever_the_window,
     a_rejected_command_does_not_fail_its_neighbours,
     a_batch_that_exceeds_a_frame_is_sent_in_parts,
-    each_write_of_a_batch_has_its_own_timeout,
+    each_concurrent_write_has_its_own_timeout,
     each_write_of_a_batch_is_applied_once_while_leaders_change,
 );
 
@@ -98,7 +98,7 @@ fn a_batch_that_exceeds_a_frame_is_sent_in_parts<M: Form>(variant: Variant) {
     assert!(together((0..15).map(|_| large())).all(|reply| reply.unwrap() == 5));
 }
 
-fn each_write_of_a_batch_has_its_own_timeout<M: Form>(variant: Variant) {
+fn each_concurrent_write_has_its_own_timeout<M: Form>(variant: Variant) {
     let mut cluster = Cluster::<M>::ready(variant);
     let with_session = cluster.server(1);
     add(&with_session, 0);
