@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     task::Wake,
 };
@@ -17,6 +17,9 @@ use super::{
 };
 use crate::{Error, Result, util::lock};
 
+/// The size of a full batch until the group has stated its window. It is the default window of 0.2.0.
+const FIRST_COMMANDS_MAX: usize = 64;
+
 /// Writes that were submitted one after the other for the same session. They have the same timeout, so
 /// that no command is first sent after its caller has timed out.
 pub(crate) struct Batch<M: Machine> {
@@ -25,12 +28,6 @@ pub(crate) struct Batch<M: Machine> {
     pub(crate) commands: PerCall<M::Command>,
     pub(crate) timeout: Timeout,
     pub(crate) replies: Replies<M::Reply>,
-}
-
-impl<M: Machine> Batch<M> {
-    fn is_full(&self) -> bool {
-        self.commands.len() >= BATCH_COMMANDS_MAX
-    }
 }
 
 struct Queue<M: Machine> {
@@ -47,6 +44,8 @@ pub(crate) struct WriteQueue<M: Machine> {
     queue: Mutex<Queue<M>>,
     /// The number of all writes so far. It changes only while `queue` is locked.
     total: AtomicU64,
+    /// The size of a full batch.
+    commands_max: AtomicUsize,
     /// Rings when a batch begins, and when it is full.
     pub(crate) doorbell: Arc<Doorbell>,
 }
@@ -54,7 +53,21 @@ pub(crate) struct WriteQueue<M: Machine> {
 impl<M: Machine> WriteQueue<M> {
     pub(crate) const fn new(doorbell: Arc<Doorbell>) -> Self {
         let queue = Queue { batches: Vec::new(), calls: 0, usual_size: 1, is_closed: false };
-        Self { queue: Mutex::new(queue), total: AtomicU64::new(0), doorbell }
+        Self {
+            queue: Mutex::new(queue),
+            total: AtomicU64::new(0),
+            commands_max: AtomicUsize::new(FIRST_COMMANDS_MAX),
+            doorbell,
+        }
+    }
+
+    /// Keeps later batches within a session's `window`, so that each can be sent as a whole.
+    pub(crate) fn set_window(&self, window: usize) {
+        self.commands_max.store(window.min(BATCH_COMMANDS_MAX), Relaxed);
+    }
+
+    fn is_full(&self, batch: &Batch<M>) -> bool {
+        batch.commands.len() >= self.commands_max.load(Relaxed)
     }
 
     /// Queues a write, unless the queue is full or closed, or the call would block its own engine.
@@ -76,7 +89,9 @@ impl<M: Machine> WriteQueue<M> {
 
         let capacity = queue.usual_size;
         let batch = match queue.batches.last_mut() {
-            Some(last) if last.session == session && last.timeout == timeout && !last.is_full() => {
+            Some(last)
+                if last.session == session && last.timeout == timeout && !self.is_full(last) =>
+            {
                 last
             }
             _ => queue.batches.push_mut(Batch {
@@ -92,7 +107,7 @@ impl<M: Machine> WriteQueue<M> {
         batch.commands.push(command);
         let place = batch.replies.add_call();
 
-        let is_news = batch.commands.len() == 1 || batch.is_full();
+        let is_news = batch.commands.len() == 1 || self.is_full(batch);
         drop(queue);
         if is_news {
             self.doorbell.wake_by_ref();
@@ -109,7 +124,7 @@ impl<M: Machine> WriteQueue<M> {
     /// queue. Returns whether one was.
     pub(crate) fn take(&self, into: &mut Vec<Batch<M>>, may_hold: bool) -> bool {
         let queue = &mut *lock(&self.queue);
-        let is_held = may_hold && queue.batches.last().is_some_and(|last| !last.is_full());
+        let is_held = may_hold && queue.batches.last().is_some_and(|last| !self.is_full(last));
         let count = queue.batches.len() - usize::from(is_held);
 
         for batch in queue.batches.drain(..count) {

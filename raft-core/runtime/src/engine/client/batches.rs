@@ -50,7 +50,7 @@ pub(super) struct Submission<C> {
 }
 
 pub(super) struct Batches<M: Machine> {
-    /// The batches that wait for the implicit session.
+    /// The batches that wait for an implicit session.
     backlog: Backlog<Unsent<M>>,
     backlog_calls: usize,
     submitted: Slab<Submitted<M::Reply>>,
@@ -63,6 +63,10 @@ impl<M: Machine> Batches<M> {
 
     pub(super) fn has_backlog(&self) -> bool {
         !self.backlog.is_empty()
+    }
+
+    pub(super) const fn backlog_calls(&self) -> usize {
+        self.backlog_calls
     }
 
     pub(super) fn load(&self) -> Load {

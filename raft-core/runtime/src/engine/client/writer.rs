@@ -1,7 +1,8 @@
 //! Writes, sessions and watches: everything of a handle that needs a session.
 //!
-//! A batch of writes waits in a backlog until its session can send it. Its commands then keep that session
-//! and their serial numbers through all retries.
+//! A batch of writes waits in a backlog until a session can send it. Its commands then keep that session
+//! and their serial numbers through all retries. The group limits the writes in flight per session, so a
+//! handle opens further implicit sessions when their windows are full.
 
 use std::{collections::BTreeMap, iter, mem, sync::Arc};
 
@@ -33,6 +34,10 @@ use crate::{
     util::{earliest, nanos},
 };
 
+/// The maximum number of implicit sessions that one channel has open or opening.
+const IMPLICIT_MAX: usize = 128;
+/// The number of writes in implicit sessions from which no further session is opened.
+const WRITES_MAX: usize = 8_192;
 /// The factor for the time to live of an implicit session after another one has expired. The log may be
 /// too slow for the keep-alives, and opening ever new sessions would then leave no room for writes.
 const LONG_TTL_FACTOR: u64 = 4;
@@ -45,8 +50,10 @@ pub(super) struct Writer<M: Replicated> {
     batches: Batches<M>,
     pacer: Pacer<M::Reply>,
     sessions: Sessions<M>,
-    /// The implicit session, while it is open or opening.
-    implicit: Option<usize>,
+    /// The implicit sessions that are open or opening, oldest first.
+    implicit: Vec<usize>,
+    /// The window that the group has stated last. Until then, one session is assumed to be enough.
+    window: usize,
     /// The explicit sessions that have not ended, by key.
     explicit: BTreeMap<u64, usize>,
     /// The reason why each explicit session ended, until its handle is dropped.
@@ -71,7 +78,8 @@ impl<M: Replicated> Writer<M> {
             batches: Batches::new(),
             pacer: Pacer::new(),
             sessions: Sessions::new(),
-            implicit: None,
+            implicit: Vec::new(),
+            window: WRITES_MAX,
             explicit: BTreeMap::new(),
             ended: BTreeMap::new(),
             to_open: Backlog::default(),
@@ -84,7 +92,7 @@ impl<M: Replicated> Writer<M> {
         }
     }
 
-    /// Passes `batch` to its explicit session, or queues it for the implicit one.
+    /// Passes `batch` to its explicit session, or queues it for an implicit one.
     fn accept(&mut self, context: &Context<'_>, batch: Batch<M>) {
         let key = batch.session;
         let batch = Unsent::new(context, batch);
@@ -135,6 +143,12 @@ impl<M: Replicated> Writer<M> {
         if let Answer::Written(Response::Opened { ttl_ns, .. }) = answer {
             session.ttl_ns = ttl_ns;
         }
+        if let Answer::Written(Response::Opened { window, .. }) | Answer::Batch { window, .. } =
+            answer
+        {
+            self.window = usize::try_from(window).unwrap_or(usize::MAX).max(1);
+            self.queue.set_window(self.window);
+        }
         session.client.answer(now, tag, answer);
     }
 
@@ -170,7 +184,7 @@ impl<M: Replicated> Writer<M> {
     /// Closes all sessions before a shutdown.
     pub(super) fn close_all(&mut self) {
         self.fail_backlog(&Error::Stopped);
-        self.implicit = None;
+        self.implicit.clear();
         self.reopen_at = Some(NEVER);
 
         // A task that holds a lock must learn of the end before the cluster does.
@@ -241,7 +255,7 @@ impl<M: Replicated> Writer<M> {
     }
 
     fn expire(&mut self, context: &Context<'_>) {
-        let is_full = self.reopen_at.is_some() && self.implicit.is_none();
+        let is_full = self.reopen_at.is_some() && self.implicit.is_empty();
         self.batches.expire(context.now, || {
             if is_full { Error::SessionEnded(SessionEnd::TooMany) } else { context.timed_out() }
         });
@@ -254,7 +268,7 @@ impl<M: Replicated> Writer<M> {
         }
     }
 
-    /// Gives the next batch and the waiting watches to the implicit session, and opens the sessions that
+    /// Gives the next batch and the waiting watches to an implicit session, and opens the sessions that
     /// are needed. Returns whether any session has changed.
     fn distribute(&mut self, context: &mut Context<'_>) -> bool {
         let now = context.now;
@@ -266,33 +280,46 @@ impl<M: Replicated> Writer<M> {
             return false;
         }
 
-        let has_opened = self.open_explicit(context);
-        let Some(slot) = self.implicit else {
-            return needs_implicit && self.open_implicit(context) || has_opened;
-        };
-        let Some(session) = self.sessions.get(slot).filter(|session| session.is_reliable(now))
-        else {
-            return has_opened;
-        };
+        let mut has_opened = self.open_explicit(context);
+        let has_batch = self.batches.has_backlog() && !is_congested(context);
+        let (mut opening, mut writes) = (0, 0);
+        for &slot in &self.implicit {
+            let Some(session) = self.sessions.get(slot) else { continue };
+            writes += session.writes;
+            if !session.is_reliable(now) {
+                opening += 1;
+                continue;
+            }
 
-        let takes_batch = self.batches.has_backlog()
-            && !session.client.has_unsent_writes()
-            && !is_congested(context);
-        if !takes_batch && !self.watches.has_due() {
-            return has_opened;
+            let takes_batch =
+                has_batch && session.writes < self.window && !session.client.has_unsent_writes();
+            if takes_batch || self.watches.has_due() {
+                self.give(context, slot, takes_batch);
+                return true;
+            }
         }
-        let Some(session) = self.sessions.touch(slot) else { return has_opened };
 
+        let waiting = if has_batch { self.batches.backlog_calls() } else { 0 };
+        let for_writes = waiting.min(WRITES_MAX.saturating_sub(writes)).div_ceil(self.window);
+        let needed = for_writes.max(usize::from(self.watches.has_due()));
+        for _ in opening..needed {
+            has_opened |= self.open_implicit(context);
+        }
+        has_opened
+    }
+
+    /// Gives the waiting watches to the session at `slot`, and with `takes_batch` also the next batch.
+    fn give(&mut self, context: &Context<'_>, slot: usize, takes_batch: bool) {
+        let Some(session) = self.sessions.touch(slot) else { return };
         if takes_batch && let Some(batch) = self.batches.pop() {
             submit(context, session, &mut self.batches, batch);
         }
-        let deadline = now.plus(nanos(context.call_timeout));
+        let deadline = context.now.plus(nanos(context.call_timeout));
         self.watches.start(|key, query| {
             let number = session.client.watch(Waiter::Watch(key), query, deadline);
             session.watches.insert(number, key);
             Registration { slot, number }
         });
-        true
     }
 
     /// Opens the requested sessions whose callers still wait. Returns whether there were any.
@@ -309,16 +336,16 @@ impl<M: Replicated> Writer<M> {
         has_opened
     }
 
-    /// Opens the implicit session. Returns `false` if that is not allowed now.
+    /// Opens another implicit session. Returns `false` if that is not allowed now.
     fn open_implicit(&mut self, context: &Context<'_>) -> bool {
-        if self.reopen_at.is_some() {
+        if self.implicit.len() >= IMPLICIT_MAX || self.reopen_at.is_some() {
             return false;
         }
 
         let factor = if self.needs_long_ttl { LONG_TTL_FACTOR } else { 1 };
         let ttl_ns = self.ttl_ns.saturating_mul(factor);
         let slot = self.new_session(context, ttl_ns, context.now.plus(ttl_ns), Purpose::Implicit);
-        self.implicit = Some(slot);
+        self.implicit.push(slot);
         true
     }
 
@@ -388,7 +415,7 @@ impl<M: Replicated> Writer<M> {
         // An unused session is closed shortly before it would need its first keep-alive.
         let close_at = is_unused.then(|| session.used_at.plus(self.ttl_ns / 4));
         if close_at.is_some_and(|close_at| close_at <= now) {
-            self.implicit.take_if(|implicit| *implicit == slot);
+            self.implicit.retain(|other| *other != slot);
             if let Some(session) = self.sessions.touch(slot) {
                 session.client.close();
             }
@@ -470,7 +497,7 @@ impl<M: Replicated> Writer<M> {
         session.end = Some(reason);
 
         let Purpose::Explicit { key, opened, ended } = &mut session.purpose else {
-            self.implicit.take_if(|implicit| *implicit == slot);
+            self.implicit.retain(|other| *other != slot);
             self.needs_long_ttl = matches!(reason, SessionEnd::Expired | SessionEnd::NotOpened);
             if reason == SessionEnd::TooMany {
                 self.reopen_at.get_or_insert(context.now.plus(context.links.answer_ns().max(1)));

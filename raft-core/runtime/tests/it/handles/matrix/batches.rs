@@ -19,6 +19,7 @@ use crate::{
 matrix!(
     VirtualSockets:
     each_caller_gets_its_own_reply_whatever_the_window,
+    a_handle_has_more_writes_in_flight_than_one_window,
     a_rejected_command_does_not_fail_its_neighbours,
     a_batch_that_exceeds_a_frame_is_sent_in_parts,
     each_concurrent_write_has_its_own_timeout,
@@ -57,6 +58,25 @@ fn each_caller_gets_its_own_reply_whatever_the_window<M: Form>(variant: Variant)
         }
     }
     cluster.await_total(total);
+}
+
+fn a_handle_has_more_writes_in_flight_than_one_window<M: Form>(variant: Variant) {
+    let mut cluster = Cluster::<M>::ready(variant);
+    let handle = cluster.server(1);
+    let mut limits = Limits::default();
+    limits.window = 2;
+    handle.admin().set_limits(limits).wait().unwrap();
+    add(&handle, 0);
+    assert_counts_up(0, together((0..40).map(|_| handle.write(Command::Add(1)))));
+
+    // Without a quorum, the writes that were sent are those with an unknown outcome.
+    cluster.stop(&[2, 3]);
+    let mut calls = [1; 8].map(|amount| handle.write(Command::Add(amount)).timeout(SHORT_TIMEOUT));
+    for call in &mut calls {
+        assert!(Pin::new(call).poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    }
+    let sent = calls.map(|call| matches!(call.wait(), Err(Error::Unknown(_))));
+    assert!(sent.into_iter().filter(|is_sent| *is_sent).count() > 2, "{sent:?}");
 }
 
 fn a_rejected_command_does_not_fail_its_neighbours<M: Form>(variant: Variant) {
