@@ -74,6 +74,8 @@ pub(super) struct Writes<C, K> {
     last_position: u64,
     last_serial: u64,
     window: u64,
+    /// The most commands that the transport is likely to take in one request.
+    part_max: usize,
     /// The first serials of the writes that wait to be sent again, or for room in the window.
     held: BTreeSet<u64>,
     /// `None` until the first batch.
@@ -91,6 +93,7 @@ impl<C, K> Writes<C, K> {
             last_position: 0,
             last_serial: base,
             window: 0,
+            part_max: BATCH_COMMANDS_MAX,
             held: BTreeSet::new(),
             split_caller: None,
         }
@@ -113,6 +116,10 @@ impl<C, K> Writes<C, K> {
 
     pub(super) fn set_window(&mut self, window: u64) {
         self.window = window.max(1);
+    }
+
+    pub(super) fn set_part_max(&mut self, commands: usize) {
+        self.part_max = commands.max(1);
     }
 
     pub(super) const fn set_split_caller(&mut self, split: SplitCaller<K>) {
@@ -160,7 +167,7 @@ impl<C, K> Writes<C, K> {
         };
 
         let window = usize::try_from(self.window).unwrap_or(usize::MAX);
-        let count = write.count.min(write.part_max).min(window);
+        let count = write.count.min(write.part_max).min(self.part_max).min(window);
         let last = serial.saturating_add(count as u64).saturating_sub(1);
         (last <= self.acknowledged().saturating_add(self.window)).then_some((serial, count))
     }

@@ -84,6 +84,13 @@ where
         self.is_congested = is_congested;
     }
 
+    /// Sets the most commands in a new request. Each request is a copy, so a part that turns out to be
+    /// [too large](SessionClient::batch_too_large) has been copied in vain.
+    #[doc(hidden)]
+    pub fn set_part_max(&mut self, commands: usize) {
+        self.writes.set_part_max(commands);
+    }
+
     /// Returns whether a write waits for the session, for room in its window, or for the transport.
     #[doc(hidden)]
     #[must_use]

@@ -8,8 +8,8 @@ use std::{collections::BTreeMap, iter, mem, sync::Arc};
 
 use raft_core::{
     Instant, NodeId,
-    client::{Answer, Failure, SessionAction, SessionClient, SessionEnd, Tag},
-    rsm::{Response, implicit_nonce},
+    client::{Answer, Failure, Request, SessionAction, SessionClient, SessionEnd, Tag},
+    rsm::{BATCH_COMMANDS_MAX, Response, Write, implicit_nonce},
 };
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
@@ -38,6 +38,8 @@ use crate::{
 const IMPLICIT_MAX: usize = 128;
 /// The number of writes in implicit sessions from which no further session is opened.
 const WRITES_MAX: usize = 8_192;
+/// The most commands in the first request to another process.
+const FIRST_PART_MAX: usize = 16;
 /// The factor for the time to live of an implicit session after another one has expired. The log may be
 /// too slow for the keep-alives, and opening ever new sessions would then leave no room for writes.
 const LONG_TTL_FACTOR: u64 = 4;
@@ -64,6 +66,9 @@ pub(super) struct Writer<M: Replicated> {
     reopen_at: Option<Instant>,
     /// Whether a session has held back a write because a connection had too much to send.
     awaits_room: bool,
+    /// The most commands in a request to another process, which are copied before their size is known. It
+    /// is twice the number that have fitted, or the number that fit of a request that was too large.
+    part_max: usize,
     ttl_ns: u64,
     /// Whether the latest implicit session that has ended could not be opened or renewed in time.
     needs_long_ttl: bool,
@@ -86,6 +91,7 @@ impl<M: Replicated> Writer<M> {
             watches: Watches::new(),
             reopen_at: None,
             awaits_room: false,
+            part_max: FIRST_PART_MAX,
             ttl_ns,
             needs_long_ttl: false,
             random,
@@ -389,14 +395,23 @@ impl<M: Replicated> Writer<M> {
             let is_congested = session.client.has_unsent_writes() && is_congested(context);
             session.client.set_congested(is_congested);
             self.awaits_room |= is_congested;
+            let is_local = is_leader_local(context);
+            session.client.set_part_max(if is_local { BATCH_COMMANDS_MAX } else { self.part_max });
 
             let Some(action) = session.client.poll(now) else { break };
             if let SessionAction::Send { to, tag, request } = action {
                 self.sessions.on_send(slot, tag);
+                let commands = match &request {
+                    Request::Write(Write::Batch { commands, .. }) => commands.len(),
+                    Request::Write(Write::InSession { .. }) => 1,
+                    _ => 0,
+                };
                 match send(context, to, tag, request) {
-                    Ok(()) => {}
+                    Ok(()) if is_local => {}
+                    Ok(()) => self.part_max = self.part_max.max(2 * commands),
                     Err(NotSent::Never(never)) => self.on_answer(now, tag, Answer::Never(never)),
                     Err(NotSent::TooManyCommands(max)) => {
+                        self.part_max = max;
                         if let Some(session) = self.sessions.get_mut(slot) {
                             session.client.batch_too_large(tag, max);
                         }
@@ -530,11 +545,14 @@ impl<M: Replicated> Drop for Writer<M> {
     }
 }
 
+fn is_leader_local(context: &Context<'_>) -> bool {
+    context.leader.is_some() && context.leader == context.links.local()
+}
+
 /// Returns whether writes should wait for the connection to the leader. A write that waits has not been
 /// encoded, and has a definite result if it times out.
 fn is_congested(context: &Context<'_>) -> bool {
-    let is_local = context.leader.is_some() && context.leader == context.links.local();
-    !is_local && context.links.is_congested(context.network, context.leader)
+    !is_leader_local(context) && context.links.is_congested(context.network, context.leader)
 }
 
 fn submit<M: Replicated>(
