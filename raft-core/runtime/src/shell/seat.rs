@@ -29,6 +29,8 @@ pub(super) const HEARTBEAT_MIN: Duration = Duration::from_millis(50);
 const SLOW_JOB: Duration = Duration::from_millis(5);
 /// The number of consecutive quick jobs after which a slow state machine counts as quick again.
 const QUICK_JOBS: u32 = 16;
+/// The most slow state machines that are remembered, because a deleted one never becomes quick again.
+const SLOW_MAX: usize = 16_384;
 
 #[derive(Default)]
 struct State {
@@ -78,6 +80,9 @@ impl Seat {
     pub(super) fn on_job_done(&self, queue: Queue, duration: Duration) {
         let slow = &mut lock(&self.state).slow;
         if duration > SLOW_JOB {
+            if slow.len() >= SLOW_MAX && !slow.contains_key(&queue) {
+                slow.pop_first();
+            }
             slow.insert(queue, QUICK_JOBS);
         } else if let Some(left) = slow.get_mut(&queue) {
             *left -= 1;
