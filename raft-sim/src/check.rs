@@ -173,6 +173,7 @@ pub(crate) fn search(
 
     Some(match problem {
         Problem::Failure(run) => {
+            eprintln!("{}: shrinking seed {seed}: {}", system.name, summary(&run.outcome));
             let (schedule, verdict, text) = shrink_and_explain(system, schedule, run, shrinking);
             Found { seed, schedule, verdict: Some(verdict), text }
         }
