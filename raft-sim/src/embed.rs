@@ -208,7 +208,7 @@ struct Exercised(Vec<RunStats>);
 
 impl Exercised {
     /// Returns each count with its description, and with the activity that needs it to be positive.
-    fn counts(&self) -> [(u64, &'static str, Option<Activity>); 13] {
+    fn counts(&self) -> [(u64, &'static str, Option<Activity>); 14] {
         let sum = |count: &dyn Fn(&RunStats) -> u64| self.0.iter().map(count).sum();
         let hits = |point| sum(&|stats| stats.hits(point));
         let faults = |axis: AxisId| sum(&|stats| stats.axes[axis as usize].injected);
@@ -226,6 +226,7 @@ impl Exercised {
             (sum(&|it| it.config_changes), "membership changes", Some(Activity::MembershipChanges)),
             (hits(Point::DiskReplaced), "wiped disks replaced", Some(Activity::WipedDisks)),
             (hits(Point::WriteFailed), "disk errors", Some(Activity::DiskErrors)),
+            (sum(&|it| it.driver.damaged_frames), "damaged frames", Some(Activity::DamagedFrames)),
             (faults(AxisId::Crash), "kills", None),
             (power_losses, "power losses", None),
             (faults(AxisId::Partition), "partitions", None),

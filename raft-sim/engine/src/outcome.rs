@@ -96,6 +96,15 @@ pub struct RunStats {
     pub marks: Vec<u64>,
     /// How the linearizability check reached its result.
     pub lin: LinHow,
+    #[doc(hidden)]
+    pub driver: DriverStats,
+}
+
+/// Counts the faults that only the test of a driver has.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DriverStats {
+    pub damaged_frames: u64,
 }
 
 impl RunStats {
@@ -121,6 +130,7 @@ impl RunStats {
             checks: vec![0; Rule::GROUPS.len()],
             marks: vec![0; Point::ALL.len()],
             lin: LinHow::Skipped,
+            driver: DriverStats::default(),
         }
     }
 

@@ -146,7 +146,9 @@ impl Kit {
         };
 
         // `new_disk` gives every disk the same incarnation.
-        let left_out = self.without(Activity::WipedDisks).excluded;
+        let kit = self.without(Activity::WipedDisks);
+        // The kit does not ask a driver to survive these.
+        let left_out = kit.without(Activity::DamagedFrames).excluded;
         let mut excluded = Activity::ALL.to_vec();
         excluded.retain(|activity| left_out & (1 << *activity as u8) != 0);
 

@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, Bytes};
 use raft_core::{
     driver::{Callers, End},
     *,
@@ -86,7 +86,7 @@ pub(crate) async fn run(host: Host, options: Options, mistake: Mistake) -> Resul
             biased;
             Some(error) = failures.recv() => return Err(error.into()),
             Some(input) = inputs.recv() => Some(input),
-            (from, frame) = host.receive() => driver.receive(from, frame)?,
+            (from, frame) = host.receive() => driver.receive(from, frame),
             request = host.request() => driver.serve(request),
             () = host.sleep_until(deadline) => (mistake != Mistake::WakesWithoutTick).then_some(Input::Tick),
         };
@@ -203,21 +203,21 @@ impl Driver {
         None
     }
 
-    fn receive(&mut self, from: NodeId, mut frame: Bytes) -> Result<Option<Input>> {
-        if frame.get_u8() == MESSAGE {
-            let mut message = Box::new(self.peers.decode(frame)?.envelope);
+    fn receive(&mut self, from: NodeId, mut frame: Bytes) -> Option<Input> {
+        if frame.try_get_u8().ok()? == MESSAGE {
+            let mut message = Box::new(self.peers.decode(frame).ok()?.envelope);
             if self.mistake == Mistake::CodecDropsIncarnation {
                 message.to_incarnation = Incarnation(0);
             }
-            return Ok(Some(Input::Receive(message)));
+            return Some(Input::Receive(message));
         }
 
-        let term = Term(frame.get_u64());
-        let cluster = ClusterId(frame.get_u64());
-        let origin = Origin { cluster, ..self.node.origin() };
-        let meta = SnapshotMeta::decode(take(&mut frame).ok_or("a short frame")?)?;
+        let offer = SendSnapshot::decode(take(&mut frame)?).ok()?;
+        if !offer.meta.is_whole(&frame) && self.mistake != Mistake::StagesUnverifiedSnapshots {
+            return None;
+        }
         let stage = StageId(self.new_stage());
-        let report = Box::new(ReceivedSnapshot { stage, meta, from, term, origin });
+        let report = Box::new(offer.received(from, stage));
 
         let (host, reports, mistake) = (self.host.clone(), self.reports.clone(), self.mistake);
         self.spawn(async move {
@@ -231,7 +231,7 @@ impl Driver {
             save_snapshot(&host, stage.0, &frame, mistake).await?;
             Ok(reports.send(Input::SnapshotReceived(report))?)
         });
-        Ok(None)
+        None
     }
 
     fn reply(&self, (reply, query): Caller, end: End) {
@@ -273,7 +273,7 @@ impl Driver {
             Output::TakeSnapshot { .. } if self.mistake == Mistake::IgnoresTakeSnapshot => {}
             Output::TakeSnapshot { id, meta } => self.take_snapshot(id, *meta),
             Output::SendSnapshot(_) if self.mistake == Mistake::IgnoresSendSnapshot => {}
-            Output::SendSnapshot(request) => self.send_snapshot(*request),
+            Output::SendSnapshot(request) => self.send_snapshot(&request),
             Output::InstallSnapshot(meta) => {
                 let stage = self.stage_of(&meta).ok_or("an unknown snapshot")?;
                 let data = load_snapshot(&self.host, stage).await?;
@@ -364,16 +364,14 @@ impl Driver {
         });
     }
 
-    fn send_snapshot(&mut self, request: SendSnapshot) {
-        let SendSnapshot { id, to, term, origin, meta, .. } = request;
-        let Some(stage) = self.stage_of(&meta) else {
+    fn send_snapshot(&mut self, request: &SendSnapshot) {
+        let (id, to) = (request.id, request.to);
+        let Some(stage) = self.stage_of(&request.meta) else {
             return self.report(Input::SnapshotSendFailed { id, failure: SendFailure::Failed });
         };
 
         let mut frame = vec![SNAPSHOT];
-        frame.put_u64(term.0);
-        frame.put_u64(origin.cluster.0);
-        put(&mut frame, &meta.encode());
+        put(&mut frame, &request.encode());
 
         let (host, reports, mistake) = (self.host.clone(), self.reports.clone(), self.mistake);
         self.spawn(async move {

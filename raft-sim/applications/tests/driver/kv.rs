@@ -31,7 +31,8 @@ impl Model for Kv {
     fn apply(&mut self, command: &[u8]) -> Vec<u8> {
         let number: u64 = String::from_utf8_lossy(command).parse().unwrap();
         let value = &mut self.0[number as usize % KEYS];
-        *value = (*value * 31 + number) % 1_000_003;
+        // A damaged snapshot can hold any value.
+        *value = value.wrapping_mul(31).wrapping_add(number) % 1_000_003;
         value.to_string().into()
     }
 

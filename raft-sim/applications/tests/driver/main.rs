@@ -70,6 +70,7 @@ mistakes! {
     SnapshotLate, SnapshotAgrees, "the snapshot at index";
     BootsWithEmptyState, SnapshotAgrees, "has booted from the snapshot";
     InstallKeepsState, SnapshotAgrees, "has installed the snapshot";
+    StagesUnverifiedSnapshots, SnapshotAgrees, "has installed the snapshot";
     AppliesBatchesTwice, ApplyOnceInOrder, "no state of the committed log";
     IgnoresReadEntries, DriverDuties, "has not answered `ReadEntries`";
     IgnoresTakeSnapshot, DriverDuties, "has not answered `TakeSnapshot`";
@@ -175,6 +176,7 @@ fn a_model_that_repeats_a_command_is_rejected() {
 #[test]
 fn a_test_without_snapshots_is_no_pass_unless_they_are_excluded() {
     let test = || test_of(Mistake::SnapshotsAlwaysFail).without(Activity::MembershipChanges);
+    let test = || test().without(Activity::DamagedFrames);
     let test = || test().without(Activity::DiskErrors).seeds(0..2);
 
     let failure = test().run().unwrap_err();

@@ -103,8 +103,8 @@ impl Host {
         process::spawn(Box::pin(task));
     }
 
-    /// Sends `frame` to the node `to`. The frame arrives whole and unchanged, but it may be lost,
-    /// delayed, duplicated or overtaken.
+    /// Sends `frame` to the node `to`. The frame may be lost, delayed, duplicated, overtaken,
+    /// truncated, or have a bit flipped.
     pub fn send(&self, to: NodeId, frame: impl Into<Bytes>) {
         let frame = frame.into();
         self.state().record(Deed::Sent { to, frame });

@@ -43,6 +43,8 @@ pub enum Activity {
     WipedDisks,
     /// File operations fail.
     DiskErrors,
+    /// Frames arrive truncated, or with a flipped bit.
+    DamagedFrames,
 }
 
 impl Activity {
@@ -59,7 +61,7 @@ impl Activity {
     #[must_use]
     pub const fn axis(self) -> Option<AxisId> {
         match self {
-            Self::Reads | Self::Inspections => None,
+            Self::Reads | Self::Inspections | Self::DamagedFrames => None,
             Self::Snapshots => Some(AxisId::Snapshots),
             Self::MembershipChanges => Some(AxisId::Membership),
             Self::WipedDisks => Some(AxisId::Replace),
@@ -68,12 +70,13 @@ impl Activity {
     }
 
     #[doc(hidden)]
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Reads,
         Self::Inspections,
         Self::Snapshots,
         Self::MembershipChanges,
         Self::WipedDisks,
         Self::DiskErrors,
+        Self::DamagedFrames,
     ];
 }

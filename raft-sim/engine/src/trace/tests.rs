@@ -243,6 +243,7 @@ fn a_run_becomes_a_trace() {
         checks: Vec::new(),
         marks: Vec::new(),
         lin: LinHow::Witness,
+        ..RunStats::empty()
     };
     let digest = u64::from_str_radix(&lines[299].d, 16).unwrap();
     let outcome = RunOutcome {

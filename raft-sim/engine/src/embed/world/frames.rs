@@ -3,12 +3,17 @@
 use bytes::Bytes;
 use raft_core::{NodeId, Term};
 
-use super::{Event, World, server_of};
+use super::{Event, Phase, World, choose, server_of};
 use crate::{
+    embed::Activity,
+    fs::choices,
     process::MessageKind,
     schedule::MessageId,
     world::{event::Flight, net::link::Passage, queue::Class},
 };
+
+/// One in this many runs damages frames.
+const RUNS_PER_DAMAGE: u64 = 4;
 
 impl World<'_> {
     pub(super) fn send(&mut self, from: usize, to: NodeId, frame: Bytes) {
@@ -52,9 +57,50 @@ impl World<'_> {
                 let (from, to) =
                     (self.servers[usize::from(flight.from)].id, usize::from(flight.to));
                 let Some(running) = &self.servers[to].running else { return };
-                running.process.host.state().frames.push((from, flight.message));
+                let host = running.process.host.clone();
+                if let Some(copy) = self.damaged_copy(&flight) {
+                    host.state().frames.push((from, copy));
+                }
+                host.state().frames.push((from, flight.message));
                 self.run_process(to);
             }
         }
+    }
+
+    /// Returns a damaged copy that arrives just before `flight`, if there is one. Because the frame
+    /// itself follows, the damage does not change the run of a driver that drops the copy.
+    fn damaged_copy(&mut self, flight: &Flight<Bytes>) -> Option<Bytes> {
+        let len = flight.message.len() as u64;
+        if len == 0
+            || self.phase != Phase::Faults
+            || !self.has(Activity::DamagedFrames)
+            || self.fates.choose(choose::DAMAGE, 0, RUNS_PER_DAMAGE) != 0
+        {
+            return None;
+        }
+
+        // The key has no serial number, so that the damage stays when shrinking removes other frames.
+        let key = (len << 32) ^ (flight.term.0 << 8) ^ u64::from(flight.to);
+        let mut random = choices(self.fates.choose(choose::DAMAGE, key, u64::MAX));
+        if random.one_in(1, 2) {
+            return None;
+        }
+
+        let mut copy = flight.message.to_vec();
+        let at = random.below(len) as usize;
+        if random.one_in(1, 3) {
+            copy.truncate(at);
+        } else {
+            copy[at] ^= 1_u8 << random.below(8);
+        }
+
+        self.stats.driver.damaged_frames += 1;
+        if self.stats.driver.damaged_frames == 1 {
+            self.begin_event("driver", self.servers[usize::from(flight.to)].id);
+            self.note(|| {
+                "from now on, some frames arrive truncated or with a flipped bit".to_owned()
+            });
+        }
+        Some(copy.into())
     }
 }

@@ -52,6 +52,7 @@ mod choose {
     pub(super) const FAULT: u64 = 0x44;
     pub(super) const CRASH: u64 = 0x45;
     pub(super) const DISK: u64 = 0x46;
+    pub(super) const DAMAGE: u64 = 0x47;
 }
 
 /// An event in the queue. `server` is an index, and `start` identifies one of its processes.

@@ -313,7 +313,9 @@ impl World<'_> {
         };
 
         let server = &self.servers[index];
-        let (defect, history) = if has_node || server.starts == 1 {
+        let (defect, history) = if has_node && self.stats.driver.damaged_frames > 0 {
+            (Defect::DriverStopped, ". The network has damaged frames in this run".to_owned())
+        } else if has_node || server.starts == 1 {
             (Defect::DriverStopped, String::new())
         } else {
             (Defect::RecoveryFails, server.history.describe())
