@@ -208,7 +208,7 @@ struct Exercised(Vec<RunStats>);
 
 impl Exercised {
     /// Returns each count with its description, and with the activity that needs it to be positive.
-    fn counts(&self) -> [(u64, &'static str, Option<Activity>); 14] {
+    fn counts(&self) -> [(u64, &'static str, Option<Activity>); 15] {
         let sum = |count: &dyn Fn(&RunStats) -> u64| self.0.iter().map(count).sum();
         let hits = |point| sum(&|stats| stats.hits(point));
         let faults = |axis: AxisId| sum(&|stats| stats.axes[axis as usize].injected);
@@ -227,6 +227,7 @@ impl Exercised {
             (hits(Point::DiskReplaced), "wiped disks replaced", Some(Activity::WipedDisks)),
             (hits(Point::WriteFailed), "disk errors", Some(Activity::DiskErrors)),
             (sum(&|it| it.driver.damaged_frames), "damaged frames", Some(Activity::DamagedFrames)),
+            (sum(&|it| it.driver.corrupt_files), "corrupt files", Some(Activity::CorruptFiles)),
             (faults(AxisId::Crash), "kills", None),
             (power_losses, "power losses", None),
             (faults(AxisId::Partition), "partitions", None),

@@ -105,6 +105,7 @@ pub struct RunStats {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DriverStats {
     pub damaged_frames: u64,
+    pub corrupt_files: u64,
 }
 
 impl RunStats {

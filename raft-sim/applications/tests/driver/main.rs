@@ -50,6 +50,7 @@ mistakes! {
     BootsWithoutSync, DriverStorage, "When its node booted before that";
     RejectsTornTail, DriverStorage, "the log is corrupt";
     AppendsAfterTornTail, DriverStorage, "reported write lost";
+    TruncatesAtCorruption, DriverStorage, "had flipped a bit in byte";
     RenamesBeforeSync, DriverStorage, "had not synced data in `log`";
     RenamesWithoutDirectorySync, DriverStorage, "the directory entry of `log`";
     KeepsWritingToOldLog, DriverStorage, "reported write lost";

@@ -46,6 +46,12 @@ impl Record {
     }
 
     fn encode(&self) -> Vec<u8> {
+        self.encode_in_batch(true)
+    }
+
+    /// The first record of a batch proves that all before it were synced. The others, which a power
+    /// loss can keep without their predecessors, have their checksum inverted.
+    fn encode_in_batch(&self, is_first: bool) -> Vec<u8> {
         let (mut body, mut entries) = (Vec::new(), Vec::new());
         wire::encode_entries(&self.entries, &mut entries);
         body.put_u64(self.snapshot.as_ref().map_or(0, |(stage, _)| *stage));
@@ -54,19 +60,30 @@ impl Record {
         put(&mut body, &self.hard.as_ref().map(HardState::encode).unwrap_or_default());
         body.extend(entries);
 
-        let mut record = SnapshotDigest::of(&body).to_be_bytes().to_vec();
+        let digest = SnapshotDigest::of(&body);
+        let checksum = if is_first { digest } else { !digest };
+        let mut record = checksum.to_be_bytes().to_vec();
         put(&mut record, &body);
         record
+    }
+
+    /// Takes a valid record from `bytes`. Returns its body, and whether it is the first of a batch.
+    fn take_body(bytes: &mut Bytes) -> Option<(Bytes, bool)> {
+        let checksum = bytes.try_get_u64().ok()?;
+        let body = take(bytes).filter(|body| !body.is_empty())?;
+        let digest = SnapshotDigest::of(&body);
+        (checksum == digest || checksum == !digest).then_some((body, checksum == digest))
+    }
+
+    /// Returns whether a later batch follows the invalid record at the start of `rest`.
+    fn is_corrupt(rest: &Bytes) -> bool {
+        (1..rest.len()).any(|at| matches!(Self::take_body(&mut rest.slice(at..)), Some((_, true))))
     }
 
     /// Takes the first record from `file`, unless that is torn.
     fn decode(file: &mut Bytes) -> Option<Self> {
         let mut rest = file.clone();
-        let checksum = rest.try_get_u64().ok()?;
-        let mut body = take(&mut rest)?;
-        if body.is_empty() || checksum != SnapshotDigest::of(&body) {
-            return None;
-        }
+        let (mut body, _) = Self::take_body(&mut rest)?;
 
         *file = rest;
         let (stage, from) = (body.get_u64(), body.get_u64());
@@ -157,7 +174,12 @@ impl Store {
         }
 
         let valid = contents.len() - rest.len();
-        if !rest.is_empty() && valid > 0 && mistake == Mistake::RejectsTornTail {
+        let is_corrupt = match mistake {
+            Mistake::RejectsTornTail => !rest.is_empty() && valid > 0,
+            Mistake::TruncatesAtCorruption | Mistake::AppendsAfterTornTail => false,
+            _ => Record::is_corrupt(&rest),
+        };
+        if is_corrupt {
             return Err("the log is corrupt".into());
         } else if !rest.is_empty() && (valid == 0 || mistake != Mistake::AppendsAfterTornTail) {
             log.set_len(valid as u64).await?;
@@ -236,7 +258,9 @@ impl Store {
                 return Ok(());
             }
             _ => {
-                let bytes: Vec<u8> = records.iter().flat_map(Record::encode).collect();
+                let records = records.iter().enumerate();
+                let bytes: Vec<u8> =
+                    records.flat_map(|(at, it)| it.encode_in_batch(at == 0)).collect();
                 let appended = self.log.append(&bytes).await;
                 appended.or_else(|it| {
                     if self.mistake == Mistake::IgnoresWriteErrors { Ok(()) } else { Err(it) }

@@ -45,6 +45,9 @@ pub enum Activity {
     DiskErrors,
     /// Frames arrive truncated, or with a flipped bit.
     DamagedFrames,
+    /// A bit flips in the synced data of a stopped member. The driver may refuse to go on, and the
+    /// operator replaces the disk, so this needs [`Activity::WipedDisks`].
+    CorruptFiles,
 }
 
 impl Activity {
@@ -52,8 +55,12 @@ impl Activity {
     #[doc(hidden)]
     #[must_use]
     pub fn remains(self, excluded: &[Self]) -> bool {
-        let lacks_changes = self == Self::WipedDisks && excluded.contains(&Self::MembershipChanges);
-        !lacks_changes && !excluded.contains(&self)
+        let is_possible = match self {
+            Self::WipedDisks => Self::MembershipChanges.remains(excluded),
+            Self::CorruptFiles => Self::WipedDisks.remains(excluded),
+            _ => true,
+        };
+        is_possible && !excluded.contains(&self)
     }
 
     /// Returns the kind of fault that causes this activity, if there is one.
@@ -61,7 +68,7 @@ impl Activity {
     #[must_use]
     pub const fn axis(self) -> Option<AxisId> {
         match self {
-            Self::Reads | Self::Inspections | Self::DamagedFrames => None,
+            Self::Reads | Self::Inspections | Self::DamagedFrames | Self::CorruptFiles => None,
             Self::Snapshots => Some(AxisId::Snapshots),
             Self::MembershipChanges => Some(AxisId::Membership),
             Self::WipedDisks => Some(AxisId::Replace),
@@ -70,7 +77,7 @@ impl Activity {
     }
 
     #[doc(hidden)]
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Reads,
         Self::Inspections,
         Self::Snapshots,
@@ -78,5 +85,6 @@ impl Activity {
         Self::WipedDisks,
         Self::DiskErrors,
         Self::DamagedFrames,
+        Self::CorruptFiles,
     ];
 }

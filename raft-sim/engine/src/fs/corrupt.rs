@@ -58,6 +58,27 @@ impl Disk {
     pub fn corrupt(&self, kind: Corruption, word: u64) -> Option<Corrupted> {
         self.state().corrupt(kind, &mut choices(word))
     }
+
+    /// Flips a bit in synced data that a later synced write to the same file follows. Returns the
+    /// name of the file and the offset, or `None` if there is no such data.
+    pub(crate) fn flip_settled_bit(&self, word: u64) -> Option<(String, usize)> {
+        let state = &mut *self.state();
+        let mut random = choices(word);
+
+        let is_settled = |inode: &Inode| state.files.get(inode).is_some_and(|it| it.settled > 0);
+        let names: Vec<_> = state.names.iter().filter(|(_, inode)| is_settled(inode)).collect();
+        let (name, inode) = *names.get(random.below(names.len().max(1) as u64) as usize)?;
+
+        let file = state.files.get_mut(inode)?;
+        let at = random.below(file.settled as u64) as usize;
+        let bit = 1_u8 << random.below(8);
+        file.alter(|data| {
+            if let Some(byte) = data.get_mut(at) {
+                *byte ^= bit;
+            }
+        });
+        Some((name.clone(), at))
+    }
 }
 
 fn overwrite(data: &mut [u8], offset: usize, bytes: &[u8]) {

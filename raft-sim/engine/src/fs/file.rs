@@ -20,6 +20,11 @@ pub(super) struct File {
     pub(super) has_dropped_pages: bool,
     /// The offset of an earlier write, and the bytes that it replaced.
     pub(super) overwritten: Option<(usize, Vec<u8>)>,
+    /// The length of a prefix that was durable before a later write, which has been synced too.
+    /// Damage to it cannot be mistaken for a torn write.
+    pub(super) settled: usize,
+    /// The number of the change whose sync will settle a prefix, and the length of that prefix.
+    pub(super) settling: Option<(u64, usize)>,
     pub(super) handles: u32,
 }
 
@@ -97,6 +102,13 @@ impl File {
             return;
         }
 
+        self.settled = self.settled.min(offset);
+        self.settling = self.settling.filter(|(_, len)| *len <= offset);
+        // Zeros only preallocate, and prove nothing about the data before them.
+        if self.unsynced.is_empty() && bytes.iter().any(|byte| *byte != 0) {
+            self.settling = Some((self.changes + 1, offset.min(self.durable.len())));
+        }
+
         put(&mut self.cache, offset, bytes);
         let start = offset - offset % SECTOR;
         let end = (offset + bytes.len()).next_multiple_of(SECTOR).min(self.cache.len());
@@ -105,6 +117,9 @@ impl File {
     }
 
     pub(super) fn set_len(&mut self, len: usize) {
+        if len < self.cache.len() {
+            (self.settled, self.settling) = (0, None);
+        }
         resize(&mut self.cache, len);
         self.unsynced.push(Change::Resize(len));
         self.changes += 1;
@@ -118,11 +133,15 @@ impl File {
         if later == 0 {
             resize(&mut self.durable, self.cache.len());
         }
+        if let Some((_, len)) = self.settling.take_if(|(change, _)| *change <= changes) {
+            self.settled = len;
+        }
     }
 
     /// Marks the dirty pages as clean after writing only some of them, as Linux does.
     pub(super) fn fail_sync(&mut self, random: &mut Stream) {
         self.has_dropped_pages |= !self.unsynced.is_empty();
+        self.settling = None;
         let keeps_resizes = true;
         self.write_back_partly(random, keeps_resizes);
     }

@@ -264,7 +264,11 @@ impl State {
         self.has_crashed = false;
         self.changes_until_crash = None;
         self.changes_after_creation = None;
-        self.files.values_mut().for_each(|file| file.handles = 0);
+        for file in self.files.values_mut() {
+            file.handles = 0;
+            // The last write of the process may be incomplete.
+            file.settling = None;
+        }
     }
 
     fn used_bytes(&self) -> u64 {

@@ -84,7 +84,7 @@ impl World<'_> {
                 });
                 (what.axis(), is_applied)
             }
-            Fault::LoseDisk { node } => (AxisId::Replace, self.wipe(server_of(node), word)),
+            Fault::LoseDisk { node } => (AxisId::Replace, self.lose_disk(server_of(node), word)),
             Fault::AtMoment { moment, node, after_outputs, strike, for_ns } => {
                 self.arm(TriggeredFault { moment, node, after_outputs, strike, for_ns }, word);
                 return None;

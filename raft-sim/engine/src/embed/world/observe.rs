@@ -28,6 +28,10 @@ impl World<'_> {
         self.report_down(index, false, false);
 
         let server = &mut self.servers[index];
+        if server.is_corrupt && node.is_err() {
+            return;
+        }
+
         let (id, is_first) = (server.id, server.storage.is_none());
         let history = server.history.describe();
         let check = match &mut server.storage {
@@ -133,7 +137,10 @@ impl World<'_> {
                 Storage::check_voters(id, &bootstrap.configuration, &server.initial_voters)
             }
             Input::EntriesReadFailed { failure, .. }
-                if is_accepted && *failure != FetchFailure::Busy && !running.has_had_disk_error =>
+                if is_accepted
+                    && *failure != FetchFailure::Busy
+                    && !running.has_had_disk_error
+                    && !server.is_corrupt =>
             {
                 let text = format!(
                     "{id} answers `ReadEntries` with `{failure:?}`, although its node has written the \
@@ -200,7 +207,8 @@ impl World<'_> {
     fn on_halted(&mut self, index: usize, reason: HaltReason) {
         let server = &self.servers[index];
         let (id, start) = (server.id, server.starts);
-        let is_excused = server.running.as_ref().is_some_and(|running| running.has_had_disk_error);
+        let is_excused = server.is_corrupt
+            || server.running.as_ref().is_some_and(|running| running.has_had_disk_error);
 
         let problem =
             (!is_excused).then(|| format!("the node of {id} halts: {reason}").about(&[&id]));

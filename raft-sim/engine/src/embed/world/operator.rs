@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use raft_core::{ConfigAction, ConfigChange, LogIndex, NodeId, Role, driver::NodeState};
 
-use super::{World, server_of};
+use super::{World, choose, server_of};
 use crate::{
     embed::{Activity, Request},
     explain::evidence::plain,
@@ -61,7 +61,7 @@ impl World<'_> {
 
     /// Asks server `index` for the membership change `what`. Returns whether that is possible.
     pub(super) fn operate(&mut self, index: usize, what: &Operation) -> bool {
-        let is_allowed = self.has(Activity::MembershipChanges) && self.operator.wiped.is_none();
+        let is_allowed = self.has(Activity::MembershipChanges) && !self.has_bad_disk();
         let action = self.servers[index].node().and_then(|node| self.action_of(what, node));
         let Some(action) = action.filter(|_| is_allowed) else { return false };
 
@@ -144,21 +144,51 @@ impl World<'_> {
         voters.len() >= VOTERS_MIN && voters.contains(&node) && voters.iter().all(is_ready)
     }
 
-    /// Wipes the disk of server `index`, and keeps the server down until it has been removed.
-    pub(super) fn wipe(&mut self, index: usize, word: u64) -> bool {
+    /// Returns whether a disk is corrupt or being replaced. The group must then keep its other members
+    /// and their disks.
+    fn has_bad_disk(&self) -> bool {
+        self.operator.wiped.is_some() || self.servers.iter().any(|server| server.is_corrupt)
+    }
+
+    /// Corrupts the disk of server `index` if that is possible, and otherwise wipes it. Returns whether
+    /// the group can afford either.
+    pub(super) fn lose_disk(&mut self, index: usize, word: u64) -> bool {
         let node = self.servers[index].id;
-        if !self.has(Activity::WipedDisks) || self.operator.wiped.is_some() || !self.can_lose(node)
-        {
+        if !self.has(Activity::WipedDisks) || self.has_bad_disk() || !self.can_lose(node) {
             return false;
         }
 
         self.crash(index, true, 0);
+        if self.has(Activity::CorruptFiles)
+            && let Some((file, at)) = self.servers[index].disk.flip_settled_bit(word)
+        {
+            let place = format!("byte {at} of `{file}`");
+            self.note(|| format!("the disk of {node} flips a bit in {place}"));
+            self.servers[index].is_corrupt = true;
+            self.servers[index].history.flipped = Some(place);
+            self.stats.driver.corrupt_files += 1;
+        } else {
+            self.wipe(index, word);
+        }
+        true
+    }
+
+    /// Stops server `index`, and begins to replace its corrupt disk.
+    pub(super) fn discard_disk(&mut self, index: usize) {
+        let server = &self.servers[index];
+        let word = self.fates.choose(choose::DISK, (server.id.0 << 32) | server.starts, u64::MAX);
+        self.crash(index, true, 0);
+        self.wipe(index, word);
+    }
+
+    /// Wipes the disk of the stopped server `index`, and keeps it down until it has been removed.
+    fn wipe(&mut self, index: usize, word: u64) {
+        let node = self.servers[index].id;
         self.servers[index].wipe(word);
         self.servers[index].is_held = true;
         self.operator.wiped = Some(index);
         self.watch.see(Observation::DiskLost { node });
         self.note(|| format!("{node} has lost its data"));
-        true
     }
 
     /// Takes the next step in the replacement of a wiped disk: removal, restart or addition.

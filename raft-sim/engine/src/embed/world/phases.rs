@@ -51,6 +51,9 @@ impl World<'_> {
         self.net.heal(&[]);
         self.net.heal_regions(election_ns);
         self.triggers.disarm();
+        if let Some(index) = self.servers.iter().position(|server| server.is_corrupt) {
+            self.discard_disk(index);
+        }
 
         for index in 0..self.servers.len() {
             let server = &mut self.servers[index];

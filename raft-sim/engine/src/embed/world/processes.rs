@@ -45,6 +45,8 @@ pub(super) struct Server<'a> {
     pub(super) running: Option<Running<'a>>,
     /// Whether the operator keeps the server down.
     pub(super) is_held: bool,
+    /// Whether a bit of the disk has flipped, so that the driver may stop at any time.
+    pub(super) is_corrupt: bool,
     pub(super) history: History,
 }
 
@@ -57,6 +59,8 @@ pub(super) struct History {
     lost: Option<String>,
     /// Whether a node has reported a write as durable after a disk error.
     pub(super) has_ignored_error: bool,
+    /// The place in which a bit has flipped.
+    pub(super) flipped: Option<String>,
 }
 
 impl History {
@@ -71,6 +75,12 @@ impl History {
             if let Some(read) = &self.unsynced_at_boot {
                 text += &format!(". When its node booted before that, it had not synced {read}");
             }
+        }
+        if let Some(place) = &self.flipped {
+            text += &format!(
+                ". The disk had flipped a bit in {place}, which later synced writes follow; that is \
+                 no torn write, so refuse to start"
+            );
         }
         text
     }
@@ -105,6 +115,7 @@ impl Server<'_> {
             starts: 0,
             running: None,
             is_held: false,
+            is_corrupt: false,
             history: History::default(),
         }
     }
@@ -124,6 +135,7 @@ impl Server<'_> {
     pub(super) fn wipe(&mut self, word: u64) {
         self.disk = blank_disk(self.id, word);
         self.disks += 1;
+        self.is_corrupt = false;
         self.initial_voters.clear();
         (self.storage, self.replica, self.history) = Default::default();
     }
@@ -289,7 +301,7 @@ impl World<'_> {
     fn on_exit(&mut self, index: usize, exit: Exit) {
         let server = &self.servers[index];
         let Some(Running { has_node, has_had_disk_error, .. }) = server.running else { return };
-        let id = server.id;
+        let (id, is_corrupt) = (server.id, server.is_corrupt);
         let is_removed = server.node().is_some_and(|node| node.membership == Membership::Removed);
         self.begin_event("stopped", id);
 
@@ -302,7 +314,7 @@ impl World<'_> {
                 return self
                     .record(Defect::EngineSpins, Defect::EngineSpins.at(id, text.about(&[&id])));
             }
-            _ if has_had_disk_error => None,
+            _ if has_had_disk_error || is_corrupt => None,
             Exit::Panicked(panic) => panic.resume(),
             Exit::Returned(_) if is_removed => {
                 self.servers[index].is_held = true;
@@ -324,7 +336,11 @@ impl World<'_> {
         self.record(defect, check);
         if self.watch.violation.is_none() {
             self.note(|| format!("the process of {id} exits"));
-            self.crash(index, false, self.election_ns() / 2);
+            if is_corrupt {
+                self.discard_disk(index);
+            } else {
+                self.crash(index, false, self.election_ns() / 2);
+            }
         }
     }
 
