@@ -208,7 +208,7 @@ struct Exercised(Vec<RunStats>);
 
 impl Exercised {
     /// Returns each count with its description, and with the activity that needs it to be positive.
-    fn counts(&self) -> [(u64, &'static str, Option<Activity>); 15] {
+    fn counts(&self) -> [(u64, &'static str, Option<Activity>); 16] {
         let sum = |count: &dyn Fn(&RunStats) -> u64| self.0.iter().map(count).sum();
         let hits = |point| sum(&|stats| stats.hits(point));
         let faults = |axis: AxisId| sum(&|stats| stats.axes[axis as usize].injected);
@@ -228,6 +228,7 @@ impl Exercised {
             (hits(Point::WriteFailed), "disk errors", Some(Activity::DiskErrors)),
             (sum(&|it| it.driver.damaged_frames), "damaged frames", Some(Activity::DamagedFrames)),
             (sum(&|it| it.driver.corrupt_files), "corrupt files", Some(Activity::CorruptFiles)),
+            (sum(&|it| it.driver.backlogs), "backlogs", Some(Activity::Backlogs)),
             (faults(AxisId::Crash), "kills", None),
             (power_losses, "power losses", None),
             (faults(AxisId::Partition), "partitions", None),

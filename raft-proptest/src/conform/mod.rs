@@ -70,7 +70,7 @@ pub struct Kit {
     cases: u32,
     seed: u64,
     /// One bit for each activity that a driver test leaves out.
-    excluded: u8,
+    excluded: u16,
 }
 
 impl Default for Kit {

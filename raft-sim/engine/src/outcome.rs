@@ -106,6 +106,7 @@ pub struct RunStats {
 pub struct DriverStats {
     pub damaged_frames: u64,
     pub corrupt_files: u64,
+    pub backlogs: u64,
 }
 
 impl RunStats {

@@ -148,7 +148,7 @@ impl Kit {
         // `new_disk` gives every disk the same incarnation.
         let kit = self.without(Activity::WipedDisks);
         // The kit does not ask a driver to survive these.
-        let left_out = kit.without(Activity::DamagedFrames).excluded;
+        let left_out = kit.without(Activity::DamagedFrames).without(Activity::Backlogs).excluded;
         let mut excluded = Activity::ALL.to_vec();
         excluded.retain(|activity| left_out & (1 << *activity as u8) != 0);
 

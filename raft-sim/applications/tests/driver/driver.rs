@@ -295,9 +295,13 @@ impl Driver {
         let voters = self.host.initial_voters();
         let is_new = !voters.is_empty() && !voters.contains(&message.to);
         let mut frame = vec![MESSAGE];
-        if self.peers.encode(message, &mut frame).is_ok()
-            && !(is_new && self.mistake == Mistake::NeverLearnsNewPeers)
-        {
+        let is_encoded = self.peers.encode(message, &mut frame).is_ok();
+        let is_dropped = match self.mistake {
+            Mistake::NeverLearnsNewPeers => is_new,
+            Mistake::DropsLargeFrames => frame.len() > 1_400,
+            _ => false,
+        };
+        if is_encoded && !is_dropped {
             self.host.send(message.to, frame);
         }
     }

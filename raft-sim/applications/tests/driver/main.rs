@@ -90,6 +90,7 @@ mistakes! {
     ForgetsLostProposals, DriverDuties, "`Request::Write`";
     CodecDropsIncarnation, DriverTransport, "incarnation";
     NeverLearnsNewPeers, DriverTransport, "none has reached the node";
+    DropsLargeFrames, Converges, "carries large frames";
     LeaderReadsLocally, ReadQuorumConfirmed, "without a `ReadReady`";
     SucceedsAtProposal, NothingLost, "it is not committed";
     MatchesRepliesByIndex, NothingLost, "match replies by ticket";
@@ -177,7 +178,7 @@ fn a_model_that_repeats_a_command_is_rejected() {
 #[test]
 fn a_test_without_snapshots_is_no_pass_unless_they_are_excluded() {
     let test = || test_of(Mistake::SnapshotsAlwaysFail).without(Activity::MembershipChanges);
-    let test = || test().without(Activity::DamagedFrames);
+    let test = || test().without(Activity::DamagedFrames).without(Activity::Backlogs);
     let test = || test().without(Activity::DiskErrors).seeds(0..2);
 
     let failure = test().run().unwrap_err();

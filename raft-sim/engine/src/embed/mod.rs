@@ -48,6 +48,8 @@ pub enum Activity {
     /// A bit flips in the synced data of a stopped member. The driver may refuse to go on, and the
     /// operator replaces the disk, so this needs [`Activity::WipedDisks`].
     CorruptFiles,
+    /// A member misses up to 1,024 writes, and catches up in large frames.
+    Backlogs,
 }
 
 impl Activity {
@@ -68,7 +70,11 @@ impl Activity {
     #[must_use]
     pub const fn axis(self) -> Option<AxisId> {
         match self {
-            Self::Reads | Self::Inspections | Self::DamagedFrames | Self::CorruptFiles => None,
+            Self::Reads
+            | Self::Inspections
+            | Self::DamagedFrames
+            | Self::CorruptFiles
+            | Self::Backlogs => None,
             Self::Snapshots => Some(AxisId::Snapshots),
             Self::MembershipChanges => Some(AxisId::Membership),
             Self::WipedDisks => Some(AxisId::Replace),
@@ -77,7 +83,7 @@ impl Activity {
     }
 
     #[doc(hidden)]
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Reads,
         Self::Inspections,
         Self::Snapshots,
@@ -86,5 +92,6 @@ impl Activity {
         Self::DiskErrors,
         Self::DamagedFrames,
         Self::CorruptFiles,
+        Self::Backlogs,
     ];
 }

@@ -40,10 +40,17 @@ impl Tuning {
         }
     }
 
+    /// Leaves the driver's own limits in force, except that the node takes a snapshot every
+    /// `snapshot_entries`, if that is set.
+    pub(super) fn for_backlog(self, snapshot_entries: Option<u64>) -> Self {
+        let snapshots = snapshot_entries.map(|every| (every, 0));
+        Self { snapshots, append_entries: u64::MAX, apply_entries: u64::MAX, ..self }
+    }
+
     fn apply(self, options: &mut Options) {
         let lower = |limit: &mut u64, to: u64| *limit = to.min(*limit);
         lower(&mut options.append_entries_max, self.append_entries);
-        lower(&mut options.tail_entries_max, self.append_entries + 4);
+        lower(&mut options.tail_entries_max, self.append_entries.saturating_add(4));
         lower(&mut options.apply_inflight_entries_max, self.apply_entries);
 
         if let Some((every, keep)) = self.snapshots {

@@ -4,6 +4,7 @@
 //! moves frames, completes file operations and injects faults. Its queue, network, fates, triggers and
 //! oracles are those of that world, and its disks are those of the system `runtime`.
 
+mod backlog;
 mod clients;
 mod faults;
 mod frames;
@@ -15,7 +16,7 @@ mod processes;
 use bytes::Bytes;
 use raft_core::{LogIndex, NodeId};
 
-use self::{operator::Operator, phases::Phase, processes::Server};
+use self::{backlog::Backlog, operator::Operator, phases::Phase, processes::Server};
 use super::{
     Activity, Host, MainTask, Model,
     judge::{Ledger, Transport, Written},
@@ -53,6 +54,7 @@ mod choose {
     pub(super) const CRASH: u64 = 0x45;
     pub(super) const DISK: u64 = 0x46;
     pub(super) const DAMAGE: u64 = 0x47;
+    pub(super) const BACKLOG: u64 = 0x48;
 }
 
 /// An event in the queue. `server` is an index, and `start` identifies one of its processes.
@@ -96,8 +98,10 @@ struct World<'a> {
     fates: Fates,
     queue: Queue<Event>,
     phase: Phase,
-    /// The time at which the faults have ended or will end.
+    /// The time at which the faults have ended or will end, or of the latest step of the backlog.
     healed_at: Ns,
+    /// The backlog, once it has begun.
+    backlog: Option<Backlog>,
 
     servers: Vec<Server<'a>>,
     net: Net,
@@ -150,6 +154,7 @@ fn run_erased<'a>(
         queue: Queue::new(),
         phase: Phase::Faults,
         healed_at: schedule.heal_at_ns.min(plan.chaos_ns.max(1)),
+        backlog: None,
         servers: ids.map(|id| Server::new(id, plan, &fates)).collect(),
         net: Net::new(plan.nodes() as usize, plan.regions.clone()),
         triggers: Triggers::default(),

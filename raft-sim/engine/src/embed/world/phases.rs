@@ -22,6 +22,10 @@ pub(super) enum Phase {
     Converge,
     /// The state machines of all members have answered these requests.
     Inspect(Vec<u64>),
+    /// The writes that one member misses have been sent and answered. `Converge` follows again.
+    Backlog {
+        is_sent: bool,
+    },
     Over,
 }
 
@@ -89,9 +93,12 @@ impl World<'_> {
                 self.record(Defect::TransferUnreported, check);
                 self.record(Defect::NotConverged, Ok(()));
                 self.record(Defect::NoCommitAfterHealing, Ok(()));
-                self.phase = Phase::Over;
+                if self.watch.violation.is_some() || !self.begin_backlog() {
+                    self.phase = Phase::Over;
+                }
                 return;
             }
+            Phase::Backlog { is_sent } => self.pursue_backlog(*is_sent),
             _ => {}
         }
 
@@ -119,8 +126,8 @@ impl World<'_> {
 
     fn check_convergence(&self) -> Check {
         let stalled = |node: Option<NodeId>, text: String| {
-            Defect::NotConverged
-                .at(node, format!("{text}; {}", self.describe_nodes()).about(&[&node]))
+            let text = format!("{text}{}; {}", self.describe_backlog(), self.describe_nodes());
+            Defect::NotConverged.at(node, text.about(&[&node]))
         };
         if let Some(wiped) = self.operator.replacing().map(|index| self.servers[index].id) {
             return stalled(
@@ -163,6 +170,10 @@ impl World<'_> {
                 "a `Request::Inspect` does not succeed; if the driver cannot answer it, exclude \
                  `Activity::Inspections`",
             ),
+            Phase::Backlog { .. } => {
+                let text = format!("the group stalls{}", self.describe_backlog());
+                stalled(Defect::NotConverged, &text)
+            }
             _ => self.check_convergence(),
         };
 
@@ -173,9 +184,11 @@ impl World<'_> {
             .filter_map(|server| server.node())
             .all(|node| node.proposals + node.reads + node.operations == 0);
         let is_served = matches!(self.phase, Phase::Read(_) | Phase::Inspect(_));
+        // Before a backlog, every kind of message has arrived, so size is the better reason.
+        let members = if self.backlog.is_some() { Vec::new() } else { self.members() };
         let checks = [
             self.check_nodes(|duties, node| duties.check_queues(node)),
-            self.transport.check_arrivals(&self.members(), since),
+            self.transport.check_arrivals(&members, since),
             if are_idle { self.ledger.check_answered() } else { Ok(()) },
             self.check_nodes(
                 |duties, node| if is_served { Ok(()) } else { duties.check_optional(node, since) },

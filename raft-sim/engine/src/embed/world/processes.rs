@@ -156,7 +156,10 @@ fn blank_disk(id: NodeId, word: u64) -> Disk {
 impl World<'_> {
     pub(super) fn start(&mut self, index: usize) {
         let now = self.now();
-        let tuning = Tuning::of(&self.schedule.plan, self.has(Activity::Snapshots));
+        let mut tuning = Tuning::of(&self.schedule.plan, self.has(Activity::Snapshots));
+        if let Some(backlog) = self.backlog {
+            tuning = tuning.for_backlog(backlog.snapshot_entries);
+        }
         let server = &mut self.servers[index];
         if server.running.is_some() || server.is_held {
             return;
