@@ -45,11 +45,14 @@ fn incoming() -> impl Strategy<Value = Incoming> {
 }
 
 /// Returns whether the model supports this message. The model has no leadership transfers,
-/// snapshots or membership changes.
+/// snapshots, membership changes or disk ids.
 fn is_modelled(sketch: &Sketch) -> bool {
     !matches!(
         sketch.saying,
-        Saying::TimeoutNow { .. } | Saying::InstallMeta { .. } | Saying::NotMember { .. }
+        Saying::TimeoutNow { .. }
+            | Saying::InstallMeta { .. }
+            | Saying::NotMember { .. }
+            | Saying::Disks { .. }
     )
 }
 

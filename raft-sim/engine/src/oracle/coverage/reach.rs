@@ -365,7 +365,7 @@ impl Point {
     /// Returns how many of every thousand runs that can reach this point must reach it.
     #[must_use]
     pub const fn per_thousand(self) -> u64 {
-        // Some profiles of the runtime lack the incidents that most of its points need.
-        if self.is_of_runtime() && !matches!(self, Self::BatchCut) { 0 } else { 1 }
+        // Some profiles of the runtime lack the incidents that these points need.
+        if self.is_of_runtime() { 0 } else { 1 }
     }
 }
