@@ -21,12 +21,13 @@ const START: Instant = Instant(0);
 type Machine = Plain<Counter>;
 /// A client whose callers are ranges of commands.
 type Client = SessionClient<Machine, Range<i64>>;
+type BatchResult = Result<AnswerOf<Machine>, Failure>;
 
 #[derive(Default)]
 struct Actions {
     /// The tag of each request, and the amounts that its commands add.
     sent: Vec<(Tag, Vec<i64>)>,
-    done: Vec<(Range<i64>, Result<AnswerOf<Machine>, Failure>)>,
+    done: Vec<(Range<i64>, BatchResult)>,
 }
 
 /// Polls `client`, and checks that each command has the serial that follows from its amount.
