@@ -86,7 +86,12 @@ pub(crate) async fn run(host: Host, options: Options, mistake: Mistake) -> Resul
             biased;
             Some(error) = failures.recv() => return Err(error.into()),
             Some(input) = inputs.recv() => Some(input),
-            (from, frame) = host.receive() => driver.receive(from, frame),
+            (from, frame) = host.receive() => {
+                if mistake == Mistake::HasSmallBuffer && frame.len() > 1_400 {
+                    return Err("a frame exceeds the buffer".into());
+                }
+                driver.receive(from, frame)
+            }
             request = host.request() => driver.serve(request),
             () = host.sleep_until(deadline) => (mistake != Mistake::WakesWithoutTick).then_some(Input::Tick),
         };
@@ -295,13 +300,9 @@ impl Driver {
         let voters = self.host.initial_voters();
         let is_new = !voters.is_empty() && !voters.contains(&message.to);
         let mut frame = vec![MESSAGE];
-        let is_encoded = self.peers.encode(message, &mut frame).is_ok();
-        let is_dropped = match self.mistake {
-            Mistake::NeverLearnsNewPeers => is_new,
-            Mistake::DropsLargeFrames => frame.len() > 1_400,
-            _ => false,
-        };
-        if is_encoded && !is_dropped {
+        if self.peers.encode(message, &mut frame).is_ok()
+            && !(is_new && self.mistake == Mistake::NeverLearnsNewPeers)
+        {
             self.host.send(message.to, frame);
         }
     }

@@ -90,7 +90,7 @@ mistakes! {
     ForgetsLostProposals, DriverDuties, "`Request::Write`";
     CodecDropsIncarnation, DriverTransport, "incarnation";
     NeverLearnsNewPeers, DriverTransport, "none has reached the node";
-    DropsLargeFrames, Converges, "carries large frames";
+    HasSmallBuffer, DriverDuties, "a frame exceeds the buffer";
     LeaderReadsLocally, ReadQuorumConfirmed, "without a `ReadReady`";
     SucceedsAtProposal, NothingLost, "it is not committed";
     MatchesRepliesByIndex, NothingLost, "match replies by ticket";
