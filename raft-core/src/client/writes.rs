@@ -247,7 +247,7 @@ impl<C, K> Writes<C, K> {
         }
     }
 
-    /// Takes back the commands of the write at `serial`, whose call has ended. They keep their serials,
+    /// Requeues the commands of the write at `serial`, whose call has ended. They keep their serials,
     /// and are sent again in parts of at most `part_max` once those fit into the window.
     pub(super) fn hold(
         &mut self,

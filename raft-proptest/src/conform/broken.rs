@@ -238,7 +238,7 @@ pub struct Broken {
     pub(super) reproduction: Reproduction,
 }
 
-/// What a report shows after the violation.
+/// The part of a report that follows the violation.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) enum Reproduction {
     /// The name of the module whose `play` function replays the steps.

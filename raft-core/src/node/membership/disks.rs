@@ -124,7 +124,7 @@ impl Node {
         self.offer_disks();
     }
 
-    /// Forgets all bindings, because a forced recovery decides anew which disks form the group.
+    /// Forgets all bindings, because the operator chooses the group's disks in a forced recovery.
     pub(crate) fn forget_disks(&mut self) {
         self.hard.change(&mut self.writes).bindings = Bindings::new();
         for peer in &mut self.peers {

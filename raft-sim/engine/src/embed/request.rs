@@ -47,7 +47,7 @@ pub struct Reply {
     pub(super) request: u64,
 }
 
-/// What a driver has told a client.
+/// A driver's reply to a client.
 #[derive(Debug)]
 pub(super) enum Answer {
     Done(Bytes),

@@ -1,5 +1,5 @@
 //! Makes writes through three servers of `raft-runtime`, so that valgrind can count their instructions and
-//! allocations. `.ci/extra/callgrind` compares two runs of different lengths.
+//! allocations. The difference between two runs of different lengths leaves out the start.
 //!
 //! The callers, the servers and their workers share one thread in virtual time, so the counts repeat.
 

@@ -23,7 +23,7 @@ pub(in crate::embed) enum Asked {
     Change { operations_done: u64 },
 }
 
-/// What is known about the state machine of the node that answers.
+/// The known facts about the state machine of the node that replies.
 pub(in crate::embed) struct Machine {
     /// The highest index that the state machine may have reached.
     pub(in crate::embed) index_max: LogIndex,
