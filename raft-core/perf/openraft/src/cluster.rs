@@ -17,28 +17,24 @@ pub(crate) enum System {
     /// openraft on the shared tokio runtime.
     Openraft,
     /// raft-runtime with its default settings.
-    DefaultThreads,
-    /// raft-runtime with its default threads, and CBOR instead of postcard.
-    Cbor,
-    /// raft-runtime on the shared tokio runtime.
     Runtime,
+    /// raft-runtime on the shared tokio runtime.
+    SharedExecutor,
 }
 
 impl System {
     pub(crate) const fn title(self) -> &'static str {
         match self {
             Self::Openraft => "openraft",
-            Self::DefaultThreads => "default settings",
-            Self::Cbor => "CBOR",
-            Self::Runtime => "shared executor",
+            Self::Runtime => "default settings",
+            Self::SharedExecutor => "shared executor",
         }
     }
 }
 
 /// The nodes in this process.
 pub(crate) enum Nodes {
-    Postcard(runtime_nodes::Nodes<false>),
-    Cbor(runtime_nodes::Nodes<true>),
+    Runtime(runtime_nodes::Nodes),
     Openraft(openraft_nodes::Nodes),
 }
 
@@ -46,8 +42,7 @@ pub(crate) enum Nodes {
 macro_rules! dispatch {
     ($all:expr, $nodes:ident => $call:expr) => {
         match $all {
-            Nodes::Postcard($nodes) => $call,
-            Nodes::Cbor($nodes) => $call,
+            Nodes::Runtime($nodes) => $call,
             Nodes::Openraft($nodes) => $call,
         }
     };
@@ -57,12 +52,9 @@ impl Nodes {
     async fn start(system: System, placement: Placement<'_>) -> Result<Self> {
         Ok(match system {
             System::Openraft => Self::Openraft(openraft_nodes::Nodes::start(placement).await?),
-            System::DefaultThreads => {
-                Self::Postcard(runtime_nodes::Nodes::start(placement, Threads::Own)?)
-            }
-            System::Cbor => Self::Cbor(runtime_nodes::Nodes::start(placement, Threads::Own)?),
-            System::Runtime => {
-                Self::Postcard(runtime_nodes::Nodes::start(placement, Threads::Shared)?)
+            System::Runtime => Self::Runtime(runtime_nodes::Nodes::start(placement, Threads::Own)?),
+            System::SharedExecutor => {
+                Self::Runtime(runtime_nodes::Nodes::start(placement, Threads::Shared)?)
             }
         })
     }

@@ -1,22 +1,20 @@
 //! Servers of `raft-runtime`.
 
 use raft_runtime::{
-    Applying, Config, Encoding, Handle, Machine, ReadLevel, Role, Term, transport::InProcess,
+    Applying, Config, Handle, Machine, ReadLevel, Role, Term, transport::InProcess,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::setup::{Add, ELECTION_TIMEOUT, Placement, Result, TIMEOUT};
 
 #[derive(Serialize, Deserialize)]
-struct Counter<const IS_CBOR: bool>(u64);
+struct Counter(u64);
 
-impl<const IS_CBOR: bool> Machine for Counter<IS_CBOR> {
+impl Machine for Counter {
     type Command = Add;
     type Reply = u64;
     type Query = ();
     type Answer = u64;
-
-    const ENCODING: Encoding = if IS_CBOR { Encoding::Cbor } else { Encoding::Postcard };
 
     fn apply(&mut self, _: &Applying, command: Add) -> u64 {
         self.0 += command.amount;
@@ -34,13 +32,13 @@ pub(crate) enum Threads {
     Shared,
 }
 
-pub(crate) struct Nodes<const IS_CBOR: bool> {
-    handles: Vec<Handle<Counter<IS_CBOR>>>,
+pub(crate) struct Nodes {
+    handles: Vec<Handle<Counter>>,
     /// The term in which the first of these nodes leads, if it does.
     term: Option<Term>,
 }
 
-impl<const IS_CBOR: bool> Nodes<IS_CBOR> {
+impl Nodes {
     pub(crate) fn start(placement: Placement<'_>, threads: Threads) -> Result<Self> {
         let mut handles = Vec::new();
         for mut config in configs(placement) {

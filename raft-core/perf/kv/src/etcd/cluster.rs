@@ -1,8 +1,9 @@
 //! One interface to a cluster of either system.
 
-use std::path::Path;
+use std::{collections::BTreeMap, path::Path};
 
 use bytes::Bytes;
+use perf_common::free_addresses;
 use raft_core::rsm::machines::{Kv, KvCommand, KvQuery, KvReply};
 use raft_kv::{children::Children, commands::Trouble};
 use raft_runtime::{ClientConfig, Handle};
@@ -10,21 +11,26 @@ use tempfile::TempDir;
 
 use super::{
     SERVERS, TIMEOUT,
+    http::HttpClient,
     members::{Etcd, EtcdClient},
 };
 
 const VALUE_BYTES: usize = 256;
+const CALLERS_PER_CONNECTION: usize = 16;
 
 /// A server program under test.
 #[derive(Clone, Copy)]
 pub(crate) enum System<'a> {
     Kv(&'a Path),
+    KvOverHttp(&'a Path),
     Etcd(&'a Path),
 }
 
 /// A running cluster.
 pub(crate) struct Cluster {
     servers: Servers,
+    /// For the address of each server that is used through its HTTP API, the address of that API.
+    http: BTreeMap<String, String>,
     /// Declared last, so that the servers stop before their data is removed.
     _dir: TempDir,
 }
@@ -43,11 +49,20 @@ pub(crate) struct Process<'a> {
 impl Cluster {
     pub(crate) fn start(system: System<'_>, etcd_flags: &[&str]) -> Result<Self, Trouble> {
         let dir = tempfile::tempdir()?;
+        let mut http = BTreeMap::new();
         let servers = match system {
-            System::Kv(program) => Servers::Kv(start_kv(program, dir.path())?),
+            System::Kv(program) | System::KvOverHttp(program) => {
+                let mut servers = Children::new(program.into(), dir.path(), SERVERS as u64)?;
+                if matches!(system, System::KvOverHttp(_)) {
+                    http.extend(servers.book.values().cloned().zip(free_addresses(SERVERS)?));
+                }
+                start_kv(&mut servers, &http)
+                    .map_err(|error| format!("cannot start {}: {error}", program.display()))?;
+                Servers::Kv(servers)
+            }
             System::Etcd(program) => Servers::Etcd(Etcd::start(program, dir.path(), etcd_flags)?),
         };
-        Ok(Self { servers, _dir: dir })
+        Ok(Self { servers, http, _dir: dir })
     }
 
     /// Waits for a leader, and returns its address.
@@ -62,10 +77,16 @@ impl Cluster {
     }
 
     pub(crate) async fn connect(&self, address: &str) -> Result<Connection, Trouble> {
-        match &self.servers {
-            Servers::Kv(_) => connect_to_kv(address).await.map(Connection::Kv),
-            Servers::Etcd(_) => EtcdClient::connect(address).await.map(Connection::Etcd),
+        match (&self.servers, self.http.get(address)) {
+            (Servers::Kv(_), None) => connect_to_kv(address).await.map(Connection::Kv),
+            (Servers::Kv(_), Some(http)) => HttpClient::connect(http).await.map(Connection::Http),
+            (Servers::Etcd(_), _) => EtcdClient::connect(address).await.map(Connection::Etcd),
         }
+    }
+
+    /// A connection of HTTP/1.1 carries one request at a time.
+    pub(crate) fn callers_per_connection(&self) -> usize {
+        if self.http.is_empty() { CALLERS_PER_CONNECTION } else { 1 }
     }
 
     pub(crate) fn kill(&mut self, address: &str) -> Result<(), Trouble> {
@@ -106,15 +127,12 @@ impl Cluster {
     }
 }
 
-fn start_kv(program: &Path, dir: &Path) -> Result<Children, Trouble> {
-    let mut servers = Children::new(program.into(), dir, SERVERS as u64)?;
+fn start_kv(servers: &mut Children, http: &BTreeMap<String, String>) -> std::io::Result<()> {
     let book = servers.book.clone();
-    for id in book.keys() {
-        servers
-            .start(*id, &book, &["--new"])
-            .map_err(|error| format!("cannot start {}: {error}", program.display()))?;
-    }
-    Ok(servers)
+    book.iter().try_for_each(|(id, address)| match http.get(address) {
+        Some(http) => servers.start(*id, &book, &["--new", "--http", http]),
+        None => servers.start(*id, &book, &["--new"]),
+    })
 }
 
 async fn connect_to_kv(address: &str) -> Result<Handle<Kv>, Trouble> {
@@ -137,6 +155,7 @@ pub(crate) enum Operation {
 #[derive(Clone)]
 pub(crate) enum Connection {
     Kv(Handle<Kv>),
+    Http(HttpClient),
     Etcd(EtcdClient),
 }
 
@@ -151,6 +170,8 @@ impl Connection {
                 matches!(kv.write(KvCommand::put(key, value)).await, Ok(KvReply::Done(_)))
             }
             (Self::Kv(kv), Operation::Read) => kv.read(KvQuery::get(key)).await.is_ok(),
+            (Self::Http(kv), Operation::Write) => kv.put(&key, value).await.is_ok(),
+            (Self::Http(kv), Operation::Read) => kv.read(&key).await.is_ok(),
             (Self::Etcd(etcd), Operation::Write) => etcd.put(&key, &value).await.is_ok(),
             (Self::Etcd(etcd), Operation::Read) => etcd.read(&key).await.is_ok(),
         }

@@ -11,7 +11,6 @@ use super::{
     usage::{Costs, Usage},
 };
 
-const CALLERS_PER_CONNECTION: usize = 16;
 const KEYS: u64 = 10_000;
 
 /// Concurrent callers, each with one request in flight.
@@ -34,7 +33,7 @@ impl Load {
     pub(crate) async fn measure(self, cluster: &Cluster) -> Result<Measurement, Trouble> {
         let leader = cluster.leader().await?;
         let mut connections = Vec::new();
-        for _ in 0..self.callers.div_ceil(CALLERS_PER_CONNECTION) {
+        for _ in 0..self.callers.div_ceil(cluster.callers_per_connection()) {
             connections.push(cluster.connect(&leader).await?);
         }
 
@@ -42,7 +41,7 @@ impl Load {
         let started_at = Instant::now();
         let mut tasks = Vec::new();
         for caller in 0..self.callers {
-            let connection = connections[caller / CALLERS_PER_CONNECTION].clone();
+            let connection = connections[caller / cluster.callers_per_connection()].clone();
             tasks.push(spawn_local(self.run_caller(caller, connection, started_at)));
         }
 

@@ -1,11 +1,12 @@
 //! Compares this server with etcd or with another build of itself, and prints the tables of
 //! `docs/reference/benchmarks.md`. Each system runs as three processes on this host and syncs every write.
 //!
-//! Sixteen callers share a connection to the leader. Each has one request in flight: a put of 256
-//! bytes, or a linearizable read. The puts to this server are exactly-once writes in a session.
+//! Sixteen callers share a connection to the leader, except over HTTP/1.1. Each has one request in
+//! flight: a put of 256 bytes, or a linearizable read. The puts to this server are exactly-once writes in a session.
 
 mod cluster;
 mod grpc;
+mod http;
 mod load;
 mod members;
 mod tables;
@@ -55,7 +56,10 @@ pub(crate) fn run(kv: &Path, flags: &Flags) -> Result<(), Trouble> {
 }
 
 async fn compare(kv: &Path, flags: &Flags) -> Result<(), Trouble> {
-    let mut columns = vec![Column { title: "raft-kv", system: System::Kv(kv) }];
+    let mut columns = vec![
+        Column { title: "raft-kv", system: System::Kv(kv) },
+        Column { title: "raft-kv over HTTP", system: System::KvOverHttp(kv) },
+    ];
     if let Some(other_kv) = &flags.other_kv {
         columns.push(Column { title: "the other kv", system: System::Kv(other_kv) });
     }
