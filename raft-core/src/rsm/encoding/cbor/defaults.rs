@@ -70,13 +70,15 @@ fn qualify<T: Serialize + DeserializeOwned>(mut outline: Outline, form: Form) ->
     outline
 }
 
-/// Splits a request without its prefix into the fields that its reader must know, and its value.
+/// Returns whether a request without its prefix begins with the fields that its reader must know.
 #[inline]
-pub(super) fn split_required(bytes: &[u8]) -> Result<(Vec<&str>, &[u8]), FormatError> {
-    bytes.strip_prefix(&REQUIRED).map_or(Ok((Vec::new(), bytes)), split_pair)
+pub(super) fn lists_required(bytes: &[u8]) -> bool {
+    bytes.starts_with(&REQUIRED)
 }
 
-fn split_pair(pair: &[u8]) -> Result<(Vec<&str>, &[u8]), FormatError> {
+/// Splits a request that [`lists_required`] fields into those and its value.
+pub(super) fn split_required(bytes: &[u8]) -> Result<(Vec<&str>, &[u8]), FormatError> {
+    let pair = bytes.strip_prefix(&REQUIRED).ok_or(FormatError::NotCbor)?;
     let names = Vec::decode(&mut SliceReader::new(pair)).ok();
     names.zip(Tokens::skip_item(pair, 1)).ok_or(FormatError::NotCbor)
 }

@@ -98,26 +98,26 @@ pub(super) struct Decoded<T> {
 }
 
 /// Decodes a request or a state, unless its type would drop something that is not blank.
-#[inline]
+#[inline(always)]
 pub(super) fn read<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
     role: Role,
 ) -> Result<Decoded<T>, FormatError> {
     let (form, rest) = Form::split(bytes)?;
-    let (required, item) = defaults::split_required(rest)?;
-    let source = Source { form, item, levels: role.levels() };
-
-    let [first, second] = form.views();
-    let decoded = source.read_all(first, role).or_else(|first_error| {
-        // The exact view converts nothing, so its error names the cause.
-        let error_of = |error| if second == View::Exact { error } else { first_error };
-        source.read_all(second, role).map_err(error_of)
-    })?;
-
-    if !required.is_empty() {
-        defaults::check_known(required, &decoded.value, source.levels)?;
+    let source = Source { form, item: rest, levels: role.levels() };
+    if defaults::lists_required(rest) {
+        return source.read_with_required(role);
     }
-    Ok(decoded)
+
+    // Most values raise no doubt, and are returned without passing through further functions.
+    let [first, _] = form.views();
+    let mut reader = Reader::new(first, rest, source.levels);
+    match source.decode(&mut reader) {
+        Ok(value) if !reader.doubts().exist() && role != Role::State => {
+            Ok(Decoded { value, is_written_back: false, needs_newer_reader: false })
+        }
+        decoded => source.settle(decoded, &reader, role),
+    }
 }
 
 /// Decodes a value, and ignores the fields that its type does not know.
@@ -147,15 +147,46 @@ impl<'a> Source<'a> {
         Ok(value)
     }
 
-    /// Decodes the value in `view`, unless something would be lost.
-    fn read_all<T: Serialize + DeserializeOwned>(
+    /// Decodes a request that begins with the fields that its reader must know.
+    #[cold]
+    fn read_with_required<T: Serialize + DeserializeOwned>(
         &self,
-        view: View,
         role: Role,
     ) -> Result<Decoded<T>, FormatError> {
-        let mut reader = Reader::new(view, self.item, self.levels);
-        let value = self.decode(&mut reader)?;
-        let doubts = reader.doubts();
+        let (required, item) = defaults::split_required(self.item)?;
+        let source = Self { item, ..*self };
+
+        let mut reader = Reader::new(self.form.views()[0], item, self.levels);
+        let decoded = source.settle(source.decode(&mut reader), &reader, role)?;
+        defaults::check_known(required, &decoded.value, self.levels).map(|()| decoded)
+    }
+
+    /// Returns what `reader` has `decoded` in the first view, or else the value in the second view.
+    #[inline(never)]
+    fn settle<T: Serialize + DeserializeOwned>(
+        &self,
+        decoded: Result<T, FormatError>,
+        reader: &Reader<'a>,
+        role: Role,
+    ) -> Result<Decoded<T>, FormatError> {
+        decoded.and_then(|value| self.check(value, reader, role)).or_else(|first_error| {
+            let [_, second] = self.form.views();
+            let mut reader = Reader::new(second, self.item, self.levels);
+            let decoded =
+                self.decode(&mut reader).and_then(|value| self.check(value, &reader, role));
+            // The exact view converts nothing, so its error names the cause.
+            decoded.map_err(|error| if second == View::Exact { error } else { first_error })
+        })
+    }
+
+    /// Returns the `value` that `reader` has decoded, unless something was lost.
+    fn check<T: Serialize>(
+        &self,
+        value: T,
+        reader: &Reader<'a>,
+        role: Role,
+    ) -> Result<Decoded<T>, FormatError> {
+        let (view, doubts) = (reader.view(), reader.doubts());
 
         // A state is always checked, because a field with `skip_serializing` would be missing from
         // the next snapshot.

@@ -152,6 +152,13 @@ impl<'de> Reader<'de> {
     }
 
     #[inline]
+    fn take_text(&mut self) -> Result<&'de str, Invalid> {
+        let Some((text, rest)) = split_short_text(self.rest) else { return self.decode() };
+        self.rest = rest;
+        str::from_utf8(text).map_err(|_| Invalid)
+    }
+
+    #[inline]
     fn decode<T: Decode<'de>>(&mut self) -> Result<T, Invalid> {
         Ok(T::decode(self)?)
     }
@@ -198,7 +205,7 @@ impl<'de> Reader<'de> {
             (Kind::Bytes, Kind::Bytes) => {
                 visitor.visit_borrowed_bytes(self.decode::<Bytes<_>>()?.0)
             }
-            (Kind::Text, Kind::Text) => visitor.visit_borrowed_str(self.decode()?),
+            (Kind::Text, Kind::Text) => visitor.visit_borrowed_str(self.take_text()?),
             (found, _) if found == expected => self.visit(found, cost, visitor),
             (found, _) => self.visit_unexpected(found, expected, cost, visitor),
         }
@@ -324,6 +331,7 @@ impl<'de> Reader<'de> {
         members.finish(value)
     }
 
+    #[inline]
     fn visit_map<V: Visitor<'de>>(&mut self, names: Names, visitor: V) -> Visited<'de, V> {
         let left = Map::len(self)?;
         let mut members = Members { names, ..self.members(left) };
@@ -331,6 +339,7 @@ impl<'de> Reader<'de> {
         members.finish(value)
     }
 
+    #[inline]
     const fn members(&mut self, left: Option<usize>) -> Members<'_, 'de> {
         self.is_key = false;
         Members { reader: self, left, names: &[] }
