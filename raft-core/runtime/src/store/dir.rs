@@ -13,7 +13,7 @@ pub(super) const PIECE_BYTES: u64 = 1 << 20;
 /// Pieces that are smaller than this are collected before they are written.
 const WRITE_BYTES: usize = 256 << 10;
 /// The amount of a large file after which it is synced, in bytes.
-const SYNC_BYTES: u64 = 16 << 20;
+const SYNC_BYTES: u64 = 1 << 20;
 /// The action in the error for a file that cannot be opened.
 pub(super) const OPEN_ACTION: &str = "open";
 

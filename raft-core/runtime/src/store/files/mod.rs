@@ -37,6 +37,8 @@ use upkeep::ScrubPosition;
 
 const SECTOR_BYTES: u64 = 512;
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;
+/// The most bytes of a segment that are filled in advance, because each start writes the filler again.
+const SPARE_BYTES_MAX: u64 = 32 << 20;
 /// The largest amount by which a segment grows beyond what a save and the headroom need.
 const GROWTH_BYTES: u64 = 1 << 20;
 /// The space that is kept free in the newest segment, so that a node can vote and restart while
@@ -68,7 +70,7 @@ impl OpenStore for Files {
             recover(&series, manifest.extent())?;
 
         Ok(Box::new(Log {
-            background: Background::new(series.clone()),
+            background: Background::new(series.clone(), spare_len(segment_bytes)),
             series,
             segment_bytes,
             manifest,
@@ -92,6 +94,10 @@ fn headroom(segment_bytes: u64) -> u64 {
 
 fn initial_len(segment_bytes: u64) -> u64 {
     (SECTOR_BYTES + 2 * headroom(segment_bytes)).next_multiple_of(SECTOR_BYTES)
+}
+
+fn spare_len(segment_bytes: u64) -> u64 {
+    (segment_bytes.min(SPARE_BYTES_MAX) + initial_len(segment_bytes)).next_multiple_of(SECTOR_BYTES)
 }
 
 fn create(series: &Series, segment_bytes: u64) -> Result<(), StoreError> {
@@ -127,7 +133,8 @@ pub struct Log {
     last_read: Option<Segment>,
     save: Save,
     scrub_position: ScrubPosition,
-    /// The number of steps of the scrub since the newest segment has recorded a compaction.
+    /// The number of steps of the scrub for which the newest segment has been followed by no other,
+    /// although compacted entries remain on the disk.
     compacted_steps: u32,
 }
 
@@ -204,6 +211,7 @@ impl Log {
             return Ok(());
         }
 
+        self.background.keep_ahead_of(self.save.bytes.len() as u64);
         self.save.seal(self.newest.key, self.end);
         self.newest.file.write(self.end, &self.save.bytes)?;
         self.newest.file.sync()?;
@@ -352,6 +360,7 @@ impl Store for Log {
     fn scrub(&mut self) -> Result<(), StoreError> {
         self.manifest.scrub(&self.series.dir)?;
         self.background.catch_up()?;
+        self.background.remove_surplus()?;
         self.scrub_records()?;
         self.drop_compacted_entries()
     }

@@ -86,6 +86,21 @@ impl Series {
         Ok(segment)
     }
 
+    /// Begins a segment of at most `len` bytes in a file that may exist. It has yet to be filled and synced.
+    pub(super) fn overwrite(&self, number: u64, len: u64) -> Result<Segment, StoreError> {
+        let file = self.dir.open_or_create(&self.name(number))?;
+        if file.size()? > len {
+            file.set_len(len)?;
+        }
+
+        let segment = Segment { file, number, key: self.key(number), previous_end: 0 };
+        self.write_header(&segment).map(|()| segment)
+    }
+
+    pub(super) fn renumber(&self, from: u64, to: u64) -> Result<(), StoreError> {
+        self.dir.rename(&self.name(from), &self.name(to))
+    }
+
     /// Durably records the end of the previous segment in `spare`, which was created before that end.
     pub(super) fn link(&self, spare: Segment, previous_end: u64) -> Result<Segment, StoreError> {
         let segment = Segment { previous_end, ..spare };

@@ -3,7 +3,7 @@
 use raft_core::{Entries, GroupId};
 
 use super::{
-    Log, SECTOR_BYTES,
+    Log,
     index::Span,
     initial_len,
     record::{Change, HEADER_BYTES, Header, Trust},
@@ -11,8 +11,6 @@ use super::{
 };
 use crate::store::{StoreError, dir::unless_busy};
 
-/// The most bytes of a segment that are filled in advance, because each start writes the filler again.
-const SPARE_BYTES_MAX: u64 = 32 << 20;
 /// The most bytes that one step of the scrub verifies, unless a single record is larger.
 const SCRUB_BYTES: u64 = 256 << 10;
 /// The number of steps of the scrub for which the newest segment may keep compacted entries.
@@ -32,12 +30,11 @@ impl ScrubPosition {
 }
 
 impl Log {
-    /// Has the next segment filled in the background once the newest is half full, so that a small log
-    /// takes little space.
+    /// Has the next segment filled in the background once a quarter of the newest is full, so that a
+    /// small log takes little space.
     pub(super) fn order_next_segment(&mut self) {
-        if self.end >= self.segment_bytes / 2 {
-            let len = self.segment_bytes.min(SPARE_BYTES_MAX) + initial_len(self.segment_bytes);
-            self.background.order_spare(self.newest.number + 1, len.next_multiple_of(SECTOR_BYTES));
+        if self.end >= self.segment_bytes / 4 {
+            self.background.order_spare(self.newest.number + 1);
         }
     }
 
@@ -50,11 +47,12 @@ impl Log {
         self.start_segment()
     }
 
-    /// Ends a newest segment that has held compacted entries for a minute, so that it can be deleted. A
-    /// quiet log would never fill that segment, and deleted data would stay in it.
+    /// Deletes the files that have held compacted entries for a minute. A quiet log would never fill its
+    /// newest segment or reuse an old one, and deleted data would stay in them.
     pub(super) fn drop_compacted_entries(&mut self) -> Result<(), StoreError> {
         let has_compacted = self.index.compacted_in == Some(self.newest.number);
-        self.compacted_steps = if has_compacted { self.compacted_steps + 1 } else { 0 };
+        let has_old_entries = has_compacted || self.background.has_obsolete();
+        self.compacted_steps = if has_old_entries { self.compacted_steps + 1 } else { 0 };
         if self.compacted_steps < COMPACTED_STEPS_MAX {
             return Ok(());
         }
@@ -63,7 +61,7 @@ impl Log {
         self.begin_writing()?;
         self.start_segment()?;
         self.remove_old_segments()?;
-        self.background.catch_up()
+        self.background.clear()
     }
 
     fn start_segment(&mut self) -> Result<(), StoreError> {
@@ -84,6 +82,7 @@ impl Log {
         self.newest = next;
         self.end = RECORDS_START;
         self.len = len;
+        self.compacted_steps = 0;
         self.manifest.commit(self.extent())
     }
 
