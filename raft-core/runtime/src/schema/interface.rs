@@ -8,7 +8,7 @@ use bytes::Bytes;
 use raft_core::rsm::{Encoding, Syntax, serde_format::Shape};
 use serde::{Deserialize, Serialize};
 
-use super::{decode, digest, encode_within, shape_of, shared};
+use super::{compare, decode, digest, encode_within, shape_of, shared};
 use crate::Replicated;
 
 /// The types of a server or a client. New fields may only be appended.
@@ -109,7 +109,8 @@ impl Interface {
         encoding: Syntax,
         find: fn(&Shape, &Shape) -> Option<String>,
     ) -> Agreement {
-        let conflict = |name, ours, theirs| Some(format!("in {name}, {}", find(ours, theirs)?));
+        let conflict =
+            |name, ours, theirs| Some(format!("in {name}, {}", compare(ours, theirs, find)?));
 
         let write_conflict = conflict("`Command`", &self.command, &server.command)
             .or_else(|| conflict("`Reply`", &self.reply, &server.reply));

@@ -8,6 +8,7 @@ mod interface;
 
 use std::{
     any::{Any, TypeId},
+    borrow::Cow,
     collections::BTreeMap,
     sync::{Arc, Mutex},
 };
@@ -55,10 +56,10 @@ struct Calls {
 
 /// A schema as a replica sends it to its peers. New fields may only be appended.
 #[derive(Clone, Serialize, Deserialize)]
-struct Stated {
+struct Stated<'a> {
     /// Whether the sender's group still logs in postcard, as far as the sender knows.
     uses_postcard: bool,
-    schema: Schema,
+    schema: Cow<'a, Schema>,
     has_only_cbor: bool,
 }
 
@@ -106,10 +107,10 @@ impl Schema {
     pub(crate) fn state_to_peers(&self, group: GroupEncoding, frame_bytes_max: usize) -> Bytes {
         let stated = Stated {
             uses_postcard: self.uses_postcard(group),
-            schema: self.clone(),
+            schema: Cow::Borrowed(self),
             has_only_cbor: group.has_only_cbor,
         };
-        encode_within(&stated, frame_bytes_max, |stated| stated.schema.shapes())
+        encode_within(&stated, frame_bytes_max, |stated| stated.schema.to_mut().shapes())
     }
 
     /// Encodes the schema for the log. The result is empty if nothing is known about the types.
@@ -166,7 +167,7 @@ impl Schema {
         }
 
         types.into_iter().find_map(|(name, ours, theirs)| {
-            let difference = ours.difference_from(theirs)?;
+            let difference = compare(ours, theirs, Shape::difference_from)?;
             Some(format!(
                 "version {} has other types than this program: in {name}, {difference}. Raise \
                  `Machine::VERSION` in each release that changes a type",
@@ -284,7 +285,16 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 
 /// Describes how postcard would be misread between two shapes of the type called `name`.
 fn conflict(name: &str, ours: &Shape, theirs: &Shape) -> Option<String> {
-    ours.conflict_with(theirs).map(|difference| format!("in {name}, {difference}"))
+    compare(ours, theirs, Shape::conflict_with).map(|difference| format!("in {name}, {difference}"))
+}
+
+/// Returns the difference that `find` describes. Equal shapes are the usual case, and need no search.
+fn compare(
+    ours: &Shape,
+    theirs: &Shape,
+    find: fn(&Shape, &Shape) -> Option<String>,
+) -> Option<String> {
+    if ours == theirs { None } else { find(ours, theirs) }
 }
 
 fn describe_encoding(encoding: Encoding) -> String {
@@ -312,12 +322,16 @@ fn encode_within<T: Clone + Serialize>(
     shapes: fn(&mut T) -> Vec<&mut Shape>,
 ) -> Bytes {
     let bytes_max = SENT_BYTES_MAX.min(frame_bytes_max / 4);
-    let mut description = description.clone();
+    let mut description = Cow::Borrowed(description);
     loop {
         let bytes = postcard::to_vec(&description).unwrap_or_default();
-        match shapes(&mut description).into_iter().find(|shape| **shape != Shape::default()) {
-            Some(shape) if bytes.len() > bytes_max => *shape = Shape::default(),
-            _ => return bytes.into(),
+        if bytes.len() <= bytes_max {
+            return bytes.into();
+        }
+
+        match shapes(description.to_mut()).into_iter().find(|shape| **shape != Shape::default()) {
+            Some(shape) => *shape = Shape::default(),
+            None => return bytes.into(),
         }
     }
 }

@@ -183,9 +183,11 @@ impl Host {
             })
         });
 
-        let is_supported =
-            !has_rules && !members.is_empty() && self.version_with_rules(members).is_some();
-        let terms = self.record.founding.or(is_supported.then_some(Adoption::EXISTING));
+        let terms = self.record.founding.or_else(|| {
+            let is_supported =
+                !has_rules && !members.is_empty() && self.version_with_rules(members).is_some();
+            is_supported.then_some(Adoption::EXISTING)
+        });
         self.groups.main.group.offer_rules(terms);
     }
 
