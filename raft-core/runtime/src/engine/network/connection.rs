@@ -1,6 +1,6 @@
 //! One connection: splitting its bytes into frames, and deciding when it is dead.
 
-use std::{fmt, io};
+use std::{cmp, fmt, io};
 
 use bytes::{Buf, Bytes, BytesMut};
 use raft_core::{Instant, client::protocol::Hello};
@@ -481,11 +481,10 @@ impl Connection {
         ];
 
         let idle = (self.received_at.max(self.sent_at).plus(IDLE_NS), IDLE);
-        [idle]
+        limits
             .into_iter()
-            .chain(limits.into_iter().flatten())
-            .min_by_key(|(at, _)| *at)
-            .unwrap_or(idle)
+            .flatten()
+            .fold(idle, |first, limit| cmp::min_by_key(first, limit, |(at, _)| *at))
     }
 
     fn ping_at(&self, timeout_ns: u64) -> Option<Instant> {

@@ -201,6 +201,11 @@ impl<R> Purges<R> {
     /// Releases all requests without a trial, and forgets the failures. A running round must still
     /// be finished.
     pub(super) fn release_all(&mut self) {
+        // Each turn of a replica that has space calls this.
+        if self.is_idle() && self.failures.is_empty() {
+            return;
+        }
+
         let mut all = mem::take(&mut self.waiting);
         all.extend(self.round.iter_mut().flat_map(mem::take));
         all.sort_by_key(|held| held.arrival);

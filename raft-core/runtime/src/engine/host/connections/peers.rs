@@ -46,8 +46,6 @@ struct Peer {
     /// Selects the address for the next dial.
     attempt: usize,
     failures: u64,
-    /// When to dial next, if the server needs a connection that it does not have.
-    dial_at: Option<Instant>,
     is_needed: bool,
 }
 
@@ -70,6 +68,8 @@ pub(in crate::engine::host) struct Peers {
     nodes: BTreeMap<ConnectionId, NodeId>,
     /// The run of the peer on each connection whose handshake has stated a run id.
     runs: BTreeMap<ConnectionId, u64>,
+    /// When to dial each peer to which the server needs a connection that it does not have.
+    dials: BTreeMap<NodeId, Instant>,
 }
 
 impl Peers {
@@ -150,8 +150,8 @@ impl Peers {
             // A visitor gets its replies on its own connection.
             peer.is_needed = needed.contains(node);
             match peer.dialed {
-                None if peer.is_needed => peer.dial_at = peer.dial_at.or(Some(now)),
-                None => peer.dial_at = None,
+                None if peer.is_needed => _ = self.dials.entry(*node).or_insert(now),
+                None => _ = self.dials.remove(node),
                 // A node that was just removed has dialed this server too, and learns of its removal
                 // on that connection.
                 Some(Dialed { connection, .. }) if !peer.is_needed => {
@@ -166,7 +166,7 @@ impl Peers {
     }
 
     pub(in crate::engine::host) fn deadline(&self) -> Option<Instant> {
-        self.peers.values().filter_map(|peer| peer.dial_at).min()
+        self.dials.values().copied().min()
     }
 
     /// Starts the dials that are due.
@@ -176,16 +176,13 @@ impl Peers {
         network: &mut Network,
         addresses: &Addresses,
     ) {
-        for (node, peer) in &mut self.peers {
-            if peer.dial_at.is_none_or(|at| now < at) {
-                continue;
-            }
-
-            peer.dial_at = None;
-            if let Some(address) = addresses.candidate(*node, peer.attempt) {
-                let connection = network.dial(now, Owner::Host, address.clone(), Some(*node));
+        for (node, _) in self.dials.extract_if(.., |_, at| *at <= now) {
+            if let Some(peer) = self.peers.get_mut(&node)
+                && let Some(address) = addresses.candidate(node, peer.attempt)
+            {
+                let connection = network.dial(now, Owner::Host, address.clone(), Some(node));
                 peer.dialed = Some(Dialed { connection, is_open: false });
-                self.nodes.insert(connection, *node);
+                self.nodes.insert(connection, node);
             }
         }
     }
@@ -248,8 +245,8 @@ impl Peers {
             network.close(older, Failure::new(FailureKind::Ended, "the node has connected again"));
         }
         // The node is evidently running, so do not wait for the end of the backoff.
-        if peer.dial_at.is_some() {
-            peer.dial_at = Some(now);
+        if let Some(at) = self.dials.get_mut(&node) {
+            *at = now;
         }
     }
 
@@ -301,7 +298,9 @@ impl Peers {
             peer.failures = BACKOFF_STEPS_MAX.min(peer.failures + 1);
             // With the default timeout, the pause grows from 100 ms to one second.
             let pause_ns = timeout_ns / 3 / BACKOFF_STEPS_MAX * peer.failures;
-            peer.dial_at = peer.is_needed.then(|| now.plus(pause_ns));
+            if peer.is_needed {
+                self.dials.insert(node, now.plus(pause_ns));
+            }
         }
 
         if peer.accepted.is_none() && peer.open_dialed().is_none() {
