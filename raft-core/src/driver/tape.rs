@@ -166,6 +166,10 @@ impl Tape {
         let from = changes.into_iter().filter(|from| *from > LogIndex::ZERO).min();
 
         let log = from.map(|from| LogChange::of(node, from));
+        // Most calls of `take` return one step, and room for four is a slow, large allocation.
+        if self.steps.is_empty() {
+            self.steps.reserve_exact(1);
+        }
         self.steps.push(Step { now: self.now, input, outputs, log, state });
     }
 }

@@ -76,7 +76,7 @@ impl<A: Application> World<'_, A> {
         let started = storage.and_then(|storage| self.open_server(host, storage, &tape));
         let _engine = started.map_err(|error| error.to_string())?;
 
-        let (node, log) = tape.take_boot().ok_or("it would consider its files damaged")?;
+        let (node, log) = *tape.take_boot().ok_or("it would consider its files damaged")?;
         if self.servers[host].incarnation != Some(log.hard_state().incarnation) {
             return Err(format!("{id} would start with a new incarnation"));
         }

@@ -326,7 +326,8 @@ impl<A: Application> World<'_, A> {
     /// Reports the start of a server, and checks that its disk has kept every durable write.
     fn report_boot(&mut self, host: usize) {
         let server = &mut self.servers[host];
-        let Some((node, log)) = server.tape.take_boot() else { return };
+        let Some(boot) = server.tape.take_boot() else { return };
+        let (node, log) = *boot;
         let id = server.id;
         let incarnation = log.hard_state().incarnation;
         let is_new = server.incarnation != Some(incarnation);

@@ -18,7 +18,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 struct Recorded {
     has_booted: bool,
     has_noticed_damage: bool,
-    boot: Option<(Node, MemoryLog)>,
+    boot: Option<Box<(Node, MemoryLog)>>,
     steps: Vec<Step>,
 }
 
@@ -28,7 +28,7 @@ pub(super) struct Tape(Arc<Mutex<Recorded>>);
 
 impl Tape {
     /// Returns the node and its log as they were at the start.
-    pub(super) fn take_boot(&self) -> Option<(Node, MemoryLog)> {
+    pub(super) fn take_boot(&self) -> Option<Box<(Node, MemoryLog)>> {
         lock(&self.0).boot.take()
     }
 
@@ -52,9 +52,13 @@ impl Observer for Tape {
         let mut recorded = lock(&self.0);
         if !recorded.has_booted {
             recorded.has_booted = true;
-            recorded.boot = Some((node.clone(), log.clone()));
+            recorded.boot = Some(Box::new((node.clone(), log.clone())));
         }
-        recorded.steps.extend(steps);
+        if recorded.steps.is_empty() {
+            recorded.steps = steps;
+        } else {
+            recorded.steps.extend(steps);
+        }
     }
 
     fn on_damage(&mut self) {

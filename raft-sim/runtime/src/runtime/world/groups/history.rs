@@ -3,7 +3,7 @@
 
 use raft_core::{ClusterId, Incarnation, Node, NodeId};
 
-use super::{super::World, RunningReplica};
+use super::{super::World, Opening, RunningReplica};
 use crate::{oracle::groups, runtime::Application};
 
 /// The replica that a host has stored.
@@ -15,13 +15,8 @@ pub(super) struct KnownReplica {
 
 impl KnownReplica {
     fn of(node: &Node) -> Self {
-        Self::with_incarnation(node, node.status().incarnation)
-    }
-
-    /// Avoids `Node::status`, which is too slow to be called after every turn.
-    fn with_incarnation(node: &Node, incarnation: Incarnation) -> Self {
         let has_data = !node.configuration_in_force_ref().is_blank();
-        Self { incarnation, has_data }
+        Self { incarnation: node.status().incarnation, has_data }
     }
 }
 
@@ -50,7 +45,11 @@ impl<A: Application> World<'_, A> {
             self.on_new_history(group, generation, id, cluster);
         }
         if !is_deleted {
-            self.observe_progress(group, host);
+            if opening == Opening::Member(self.groups.all[group].generation())
+                && let Some(known) = &mut self.groups.all[group].places[host].replica
+            {
+                known.has_data = has_data;
+            }
             self.observe_configuration(group, host);
         }
     }
@@ -96,14 +95,6 @@ impl<A: Application> World<'_, A> {
         }
         self.record(groups::check_opening(&name, id, has_vanished));
         true
-    }
-
-    fn observe_progress(&mut self, group: usize, host: usize) {
-        let Some(known) = self.groups.all[group].places[host].replica else { return };
-        let Some(node) = self.group(group).node(host) else { return };
-
-        let replica = KnownReplica::with_incarnation(node, known.incarnation);
-        self.groups.all[group].places[host].replica = Some(replica);
     }
 
     /// Records the configuration of the replica on `host` if it is the newest committed one.

@@ -259,6 +259,9 @@ impl Groups {
         for Group { name, ledger, .. } in &self.all {
             let mut ledger = ledger.lock();
             ledger.set_clock(watch.events.saturating_sub(1), watch.now);
+            if ledger.checks.is_empty() && ledger.evidence.is_empty() && ledger.notes.is_none() {
+                continue;
+            }
 
             for note in ledger.notes.iter_mut().flat_map(|notes| notes.drain(..)) {
                 let note = note.strip_prefix("runtime: ").unwrap_or(&note);

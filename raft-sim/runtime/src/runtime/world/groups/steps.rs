@@ -177,7 +177,8 @@ impl<A: Application> World<'_, A> {
     fn start_following(&mut self, group_index: usize, host: usize, tape: Tape) {
         let generation =
             self.group(group_index).opening(host).and_then(|opening| opening.generation());
-        let Some((generation, (node, log))) = generation.zip(tape.take_boot()) else { return };
+        let Some((generation, boot)) = generation.zip(tape.take_boot()) else { return };
+        let (node, log) = *boot;
         self.groups.stop_following(group_index, host, &mut self.watch);
         self.count(Point::GroupOpened);
 
