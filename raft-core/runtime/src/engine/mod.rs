@@ -347,6 +347,10 @@ impl Engine {
                 }
                 return None;
             }
+
+            if has_requests || self.host.is_none() {
+                self.client.request_turn();
+            }
             self.turn(now);
         }
     }

@@ -21,7 +21,7 @@ mod table;
 mod watches;
 mod writer;
 
-use std::sync::Arc;
+use std::{mem, sync::Arc};
 
 use bytes::BytesMut;
 use raft_core::{Instant, NodeId, client::protocol::Book};
@@ -56,6 +56,10 @@ pub(super) struct Client {
     /// The channel of the handle that was created with the engine.
     main: Channel,
     named: Named,
+    /// Whether anything has happened since the last turn that may concern `main` or the search.
+    needs_turn: bool,
+    /// The earliest timer at the end of the last turn.
+    deadline: Option<Instant>,
 }
 
 impl Client {
@@ -75,7 +79,18 @@ impl Client {
             Box::new(TypedCalls::new(queues, loopback, local, links, ttl_ns, random)) as _
         };
         let main = Channel::new(settings, &links, None, new_calls, random);
-        Self { links, main, named: Named::new(settings, for_groups) }
+        Self {
+            links,
+            main,
+            named: Named::new(settings, for_groups),
+            needs_turn: true,
+            deadline: None,
+        }
+    }
+
+    /// Makes the next turn look for work, for example because a handle may have new calls.
+    pub(super) const fn request_turn(&mut self) {
+        self.needs_turn = true;
     }
 
     /// Handles a request that needs no host.
@@ -85,13 +100,25 @@ impl Client {
         network: &mut Network,
         request: EngineRequest,
     ) {
+        self.needs_turn = true;
         if matches!(request, EngineRequest::Shutdown) {
             self.named.touch_busy(|_| {});
         }
         self.main.on_request(now, &mut self.links, network, request);
     }
 
+    /// Does the work that is due. Most turns of a server concern only its host, and then there is none.
     pub(super) fn turn(&mut self, now: Instant, network: &mut Network) {
+        let has_work = mem::take(&mut self.needs_turn)
+            || self.deadline.is_some_and(|at| at <= now)
+            || self.links.has_events()
+            || self.has_ready_channels()
+            || self.has_local_answers();
+        if !has_work {
+            debug_assert_eq!(self.deadline, self.earliest_timer(), "a change needs a turn");
+            return;
+        }
+
         loop {
             while let Some(event) = self.links.pop_event() {
                 self.on_link_event(now, event);
@@ -109,6 +136,7 @@ impl Client {
         }
         self.links.run_search(now, network);
         self.main.run_timers(now, &self.links, network);
+        self.deadline = self.earliest_timer();
     }
 
     fn on_link_event(&mut self, now: Instant, event: LinkEvent) {
@@ -137,7 +165,11 @@ impl Client {
         }
     }
 
-    pub(super) fn deadline(&self) -> Option<Instant> {
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
+    fn earliest_timer(&self) -> Option<Instant> {
         earliest([self.main.deadline(), self.named.deadline(), self.links.deadline()])
     }
 
@@ -159,7 +191,7 @@ impl Client {
     }
 
     pub(super) fn take_local_requests(&mut self) -> Vec<Vec<u8>> {
-        std::mem::take(&mut self.links.local_requests)
+        mem::take(&mut self.links.local_requests)
     }
 
     /// Returns the latest address book from a remote server, once.
@@ -174,6 +206,7 @@ impl Client {
 
     /// Looks for the cluster on behalf of the local server, which has met `peers`.
     pub(super) fn search(&mut self, peers: &Book) {
+        self.needs_turn = true;
         self.links.search_for_local_server(peers);
     }
 
@@ -183,10 +216,12 @@ impl Client {
 
     /// Follows the leader that the local server has recognized, without waiting for any timeout.
     pub(super) fn on_local_leader(&mut self, now: Instant, old: Option<NodeId>, new: NodeId) {
+        self.needs_turn = true;
         self.main.on_local_leader(now, self.links.local(), old, new);
     }
 
     pub(super) fn on_local_response(&mut self, now: Instant, frame: &[u8]) {
+        self.needs_turn = true;
         let Some(response) = as_response(frame.into()) else { return };
         let is_routed = frame.first() == Some(&kind::ROUTED);
         let from = if is_routed { self.links.local() } else { None };
@@ -211,6 +246,7 @@ impl Client {
         connection: ConnectionId,
         incoming: Incoming,
     ) {
+        self.needs_turn = true;
         let result = match incoming {
             Incoming::Handshake(greeting) => {
                 self.links.on_handshake(now, network, connection, &greeting)
@@ -228,11 +264,13 @@ impl Client {
 
     /// Records that the requests or responses on `connection` advance through a queue.
     pub(super) fn on_busy(&mut self, now: Instant, connection: ConnectionId) {
+        self.needs_turn = true;
         self.links.on_busy(now, connection);
     }
 
     /// Lets the writes continue that were held back because a connection had too much to send.
     pub(super) fn on_decongested(&mut self) {
+        self.needs_turn = true;
         self.named.touch_busy(|_| {});
     }
 
@@ -255,6 +293,7 @@ impl Client {
     }
 
     pub(super) fn on_closed(&mut self, now: Instant, closed: Closed) {
+        self.needs_turn = true;
         self.links.on_closed(now, closed);
         if !self.links.is_connected() {
             self.named.touch_busy(|_| {}); // The last seed may have failed.
