@@ -9,6 +9,7 @@ use raft_core::{
     NodeId, Options, Output, ReadRequest, Role, SnapshotMeta,
     client::{Answer, Peers, RequestHandler, SessionAction, SessionClient, Tag},
     driver::MemoryLog,
+    notification, request_result,
     rsm::{Applying, Event, Machine, Replica, Serde},
 };
 use serde::{Deserialize, Serialize};
@@ -88,15 +89,8 @@ impl Server {
                     Output::Apply(_)
                     | Output::TakeSnapshot { .. }
                     | Output::InstallSnapshot(_)
-                    | Output::Admitted { .. }
-                    | Output::Outcome { .. }
-                    | Output::OperationEnded { .. }
-                    | Output::ReadReady { .. }
-                    | Output::ReadFailed { .. }
-                    | Output::RoleChanged { .. }
-                    | Output::ConfigChanged(_)
-                    | Output::LifecycleChanged { .. }
-                    | Output::Note(_) => continue,
+                    | request_result!()
+                    | notification!() => continue,
                     Output::SendSnapshot(_) | Output::DiscardSnapshot(_) => {
                         unreachable!("no node falls far enough behind")
                     }

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 
 use raft_core::{
     Boot, BootId, ClusterId, Configuration, GroupId, HardState, Incarnation, Input, Instant, Node,
-    NodeId, Note, Options, Output, Role,
+    NodeId, Note, Options, Output, Role, notification, request_result,
 };
 use tracing::{Level, debug, error, info, warn};
 
@@ -71,14 +71,7 @@ impl Cluster {
                     Output::RoleChanged { role, term } => info!(%role, %term, "role changed"),
                     Output::Note(note) => trace(*note),
                     Output::Halted(reason) => panic!("the node halted: {reason}"),
-                    // No caller waits for these results, and notifications need no action.
-                    Output::Admitted { .. }
-                    | Output::Outcome { .. }
-                    | Output::OperationEnded { .. }
-                    | Output::ReadReady { .. }
-                    | Output::ReadFailed { .. }
-                    | Output::ConfigChanged(_)
-                    | Output::LifecycleChanged { .. } => {}
+                    request_result!() | notification!() => {}
                     Output::ReadEntries(_)
                     | Output::CompactTo(_)
                     | Output::TakeSnapshot { .. }

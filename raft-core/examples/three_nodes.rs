@@ -3,7 +3,7 @@
 
 use raft_core::{
     Boot, BootId, ClusterId, Configuration, GroupId, HardState, Incarnation, Input, Instant, Node,
-    NodeId, Options, Output, Role,
+    NodeId, Options, Output, Role, notification, request_result,
 };
 
 struct Cluster {
@@ -33,15 +33,7 @@ impl Cluster {
                     continue;
                 }
                 Output::Halted(reason) => panic!("n{} halted: {reason}", at + 1),
-                // No caller waits for these results, and notifications need no action.
-                Output::Admitted { .. }
-                | Output::Outcome { .. }
-                | Output::OperationEnded { .. }
-                | Output::ReadFailed { .. }
-                | Output::RoleChanged { .. }
-                | Output::ConfigChanged(_)
-                | Output::LifecycleChanged { .. }
-                | Output::Note(_) => continue,
+                request_result!() | notification!() => continue,
                 Output::ReadEntries(_)
                 | Output::CompactTo(_)
                 | Output::TakeSnapshot { .. }

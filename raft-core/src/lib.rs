@@ -26,6 +26,7 @@
 //! ```
 //! use raft_core::{Boot, Configuration, HardState, Input, Node, Options, Output};
 //! use raft_core::{BootId, ClusterId, GroupId, Incarnation, Instant, NodeId};
+//! use raft_core::{notification, request_result};
 //!
 //! let me = HardState::new(ClusterId(7), GroupId(1), NodeId(1), Incarnation(1));
 //! let voters = Configuration::new([NodeId(1)])?;
@@ -56,14 +57,11 @@
 //!             }
 //!             Output::Send(envelope) => drop(envelope), // to the network; losing it is safe
 //!             Output::Halted(reason) => return Err(reason.into()),
-//!             // Notifications need no action.
-//!             Output::RoleChanged { .. } | Output::ConfigChanged(_)
-//!             | Output::LifecycleChanged { .. } | Output::Note(_) => {}
-//!             // The results of other requests, and the duties that come with a longer log.
-//!             Output::Admitted { .. } | Output::Outcome { .. } | Output::OperationEnded { .. }
-//!             | Output::ReadReady { .. } | Output::ReadFailed { .. } | Output::ReadEntries(_)
-//!             | Output::CompactTo(_) | Output::TakeSnapshot { .. } | Output::SendSnapshot(_)
-//!             | Output::InstallSnapshot(_) | Output::DiscardSnapshot(_) => unreachable!(),
+//!             notification!() | request_result!() => {} // no caller waits here
+//!             // These duties come with a longer log.
+//!             Output::ReadEntries(_) | Output::CompactTo(_) | Output::TakeSnapshot { .. }
+//!             | Output::SendSnapshot(_) | Output::InstallSnapshot(_)
+//!             | Output::DiscardSnapshot(_) => unreachable!(),
 //!         }
 //!     }
 //! }

@@ -379,7 +379,7 @@ pub struct Disks {
 }
 
 /// The fact that an incarnation of a node belongs to one disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct DiskBinding {
     /// The id of the node.

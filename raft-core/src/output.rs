@@ -8,7 +8,7 @@ use crate::{
     error::{HaltReason, OperationFailure, ReadFailure, UnknownReason},
     log::{Entries, EntryKind, EntryRef},
     membership::configuration::Configuration,
-    message::Envelope,
+    message::{DiskBinding, Envelope},
     note::Note,
     requests::{proposal::DeferredRefusal, read::ReadLevel},
     snapshot::{PublishSnapshot, ReceivedSnapshot, SnapshotId, meta::SnapshotMeta},
@@ -30,8 +30,9 @@ use crate::{
 /// ordering and durability rules for those queues.
 ///
 /// The enum is exhaustive, so match it without a `_` arm, and the compiler reports each duty that
-/// the driver has forgotten. A release that adds a duty is a breaking release. New notifications,
-/// which a driver may ignore, become variants of [`Note`].
+/// the driver has forgotten. The patterns [`notification!`](crate::notification) and
+/// [`request_result!`](crate::request_result) cover the other variants. A release that adds a duty is a
+/// breaking release. New notifications, which a driver may ignore, become variants of [`Note`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Output {
@@ -194,6 +195,36 @@ pub enum Output {
     Note(Box<Note>),
 }
 
+/// A pattern for each [`Output`] that only informs the driver: `RoleChanged`, `ConfigChanged`,
+/// `LifecycleChanged` and `Note`.
+///
+/// Unlike `_`, the pattern hides no duty. Put the arms for the notifications that you use before it.
+#[macro_export]
+macro_rules! notification {
+    () => {
+        $crate::Output::RoleChanged { .. }
+            | $crate::Output::ConfigChanged(_)
+            | $crate::Output::LifecycleChanged { .. }
+            | $crate::Output::Note(_)
+    };
+}
+
+/// A pattern for each [`Output`] that only reports on a request: `Admitted`, `Outcome`, `ReadReady`,
+/// `ReadFailed` and `OperationEnded`.
+///
+/// A driver that passes every output to [`Callers::ended`](crate::driver::Callers::ended) has nothing
+/// more to do for these.
+#[macro_export]
+macro_rules! request_result {
+    () => {
+        $crate::Output::Admitted { .. }
+            | $crate::Output::Outcome { .. }
+            | $crate::Output::ReadReady { .. }
+            | $crate::Output::ReadFailed { .. }
+            | $crate::Output::OperationEnded { .. }
+    };
+}
+
 /// One atomic disk write, as requested by [`Output::Persist`].
 ///
 /// The driver performs these steps in order, and makes all or none of them durable:
@@ -237,6 +268,10 @@ pub struct SendSnapshot {
     /// from a lost majority). The receiving driver passes them on, and the receiving node rejects a
     /// mismatch.
     pub origin: Origin,
+    /// The sender's disk. The receiving driver passes it on, and the receiving node discards the
+    /// snapshot of a wiped disk. It is `None` if the disk of the sender or of the peer has no id.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub from_disk: Option<DiskBinding>,
     /// The metadata of the snapshot to send, which was this node's newest when the transfer began.
     pub meta: SnapshotMeta,
 }
@@ -258,8 +293,8 @@ impl SendSnapshot {
     /// verified and durably stored as `stage`. `from` is the id of the sender.
     #[must_use]
     pub fn received(self, from: NodeId, stage: StageId) -> ReceivedSnapshot {
-        let Self { meta, term, origin, .. } = self;
-        ReceivedSnapshot { stage, meta, from, term, origin }
+        let Self { meta, term, origin, from_disk, .. } = self;
+        ReceivedSnapshot { stage, meta, from, term, origin, from_disk }
     }
 }
 

@@ -62,8 +62,8 @@ id! {
 
 /// The random id of one disk, by which peers notice a wipe that has kept its [`Incarnation`].
 ///
-/// A new disk derives its id from the boot id, the seed and the time of its first boot, and keeps it
-/// in its [`HardState`](crate::HardState).
+/// A new disk derives its id from the boot id, the seed, and the times of its boot and of its first
+/// term. It keeps the id in its [`HardState`](crate::HardState).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]

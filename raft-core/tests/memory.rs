@@ -495,6 +495,7 @@ fn endless_snapshots_that_never_become_durable() {
             from: NodeId(2),
             term,
             origin: world.node().origin(),
+            from_disk: None,
         };
         world.step(Input::SnapshotReceived(Box::new(received)));
 
@@ -543,7 +544,13 @@ fn a_receiver_of_chunks_holds_a_window_and_no_more() {
             let stream = |n: u64| {
                 let position = LogPosition::new(Term(1), LogIndex(10 + n));
                 let origin = Origin::default();
-                StreamId { leader: NodeId(2 + n % 3), term: Term(1), position, origin }
+                StreamId {
+                    leader: NodeId(2 + n % 3),
+                    term: Term(1),
+                    position,
+                    origin,
+                    from_disk: None,
+                }
             };
 
             for round in 0..rounds {

@@ -20,10 +20,12 @@ use super::{
 };
 use crate::{
     base::rng::mix,
-    input::Input,
+    error::Rejected,
+    input::{Accepted, Input},
     lifecycle::fork::{Fork, ForkError},
     log::{Entries, Run},
     membership::configuration::Configuration,
+    node::Node,
     options::Options,
     output::{Persist, ReadEntries},
     snapshot::{
@@ -32,7 +34,7 @@ use crate::{
         meta::SnapshotMeta,
     },
     storage::{Boot, HardState},
-    types::{BootId, LogIndex, StageId},
+    types::{BootId, Instant, LogIndex, StageId},
     wire::journal::{JournalHead, JournalRecord, JournalWrite},
 };
 pub use database::Changes;
@@ -706,9 +708,24 @@ impl Journal {
         self.snapshots.keep(SnapshotFile(stage));
     }
 
+    /// Passes `input` to `node`. If the node rejects a received snapshot, the file of that snapshot
+    /// becomes garbage.
+    ///
+    /// # Errors
+    /// Returns the error of [`Node::step`].
+    pub fn step(
+        &mut self,
+        node: &mut Node,
+        now: Instant,
+        input: Input,
+    ) -> Result<Accepted, Rejected> {
+        let Input::SnapshotReceived(received) = &input else { return node.step(now, input) };
+        let stage = received.stage;
+        node.step(now, input).inspect_err(|_| self.discard(stage))
+    }
+
     /// Marks the file of `stage` as garbage, unless the journal refers to it. Call this for
-    /// [`crate::Output::DiscardSnapshot`], for a chunk receiver's `Discard`, and for a snapshot
-    /// that the node rejected.
+    /// [`crate::Output::DiscardSnapshot`], and for a chunk receiver's `Discard`.
     pub fn discard(&mut self, stage: StageId) {
         self.discards = self.discards.wrapping_add(1);
         self.snapshots.discard(SnapshotFile(stage));

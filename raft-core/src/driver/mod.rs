@@ -19,6 +19,7 @@
 //!
 //! ```
 //! use raft_core::{Input, Instant, Node, Options, Output, driver::{Callers, DriverError, Journal}};
+//! use raft_core::{notification, request_result};
 //! # use raft_core::{ClusterId, Configuration, GroupId, HardState, Incarnation, NodeId};
 //! # let voters = Configuration::new([NodeId(1)])?;
 //! # let me = HardState::new(ClusterId(7), GroupId(1), NodeId(1), Incarnation(1));
@@ -63,12 +64,7 @@
 //!                     node.step(now, Input::Applied(apply.last()))?;
 //!                 }
 //!                 Output::Halted(reason) => return Err(reason.into()),
-//!                 // `callers` has handled these.
-//!                 Output::Admitted { .. } | Output::Outcome { .. } | Output::OperationEnded { .. }
-//!                 | Output::ReadReady { .. } | Output::ReadFailed { .. } => {}
-//!                 // Notifications need no action.
-//!                 Output::RoleChanged { .. } | Output::ConfigChanged(_)
-//!                 | Output::LifecycleChanged { .. } | Output::Note(_) => {}
+//!                 request_result!() | notification!() => {} // `callers` has handled the results
 //!                 Output::Send(_) | Output::TakeSnapshot { .. } | Output::SendSnapshot(_)
 //!                 | Output::InstallSnapshot(_) | Output::DiscardSnapshot(_) => {
 //!                     unreachable!("this group has one node and a short log")

@@ -37,8 +37,8 @@ pub enum TransferOutput {
     File(FileWork),
     /// Pass this input, the result of an outgoing transfer, to the node.
     Tell(Input),
-    /// Pass this snapshot to the node as [`Input::SnapshotReceived`]. If the node rejects it,
-    /// discard its stored data with [`Journal::discard`].
+    /// Pass this snapshot to the node as [`Input::SnapshotReceived`]. Use [`Journal::step`], which
+    /// discards the stored data if the node rejects it.
     Received(Box<ReceivedSnapshot>),
 }
 
@@ -144,10 +144,7 @@ pub enum FileReport {
 ///         TransferOutput::File(work) => { /* then `transfers.report(now, …)` */ }
 ///         TransferOutput::Tell(input) => drop(node.step(now, input)),
 ///         TransferOutput::Received(snapshot) => {
-///             let stage = snapshot.stage;
-///             if node.step(now, Input::SnapshotReceived(snapshot)).is_err() {
-///                 journal.discard(stage);
-///             }
+///             let _rejected = journal.step(&mut node, now, Input::SnapshotReceived(snapshot));
 ///         }
 ///     }
 /// }

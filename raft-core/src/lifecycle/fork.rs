@@ -170,8 +170,8 @@ mod tests {
         let mut hard = HardState::new(ClusterId(7), GroupId(1), NodeId(2), Incarnation(2));
         hard.term = Term(5);
         let voters = Configuration::new((1..=3).map(NodeId)).expect("three");
-        let runs = alloc::vec![TermRun { first: LogIndex(1), term: Term(4) }];
-        Boot::new(BootId(1), 1, hard, voters).with_log(runs, LogIndex(3), 0)
+        let log = (1..=3).map(|n| (LogPosition::new(Term(4), LogIndex(n)), Entry::default()));
+        Boot::from_log(BootId(1), 1, hard, voters, None, log)
     }
 
     fn forked(node: u64, incarnation: u64) -> Result<Forked, ForkError> {
@@ -198,7 +198,8 @@ mod tests {
     fn a_former_witness_that_still_holds_stubs_cannot_be_forked() {
         let to =
             Fork { group: GroupId(1), node: NodeId(9), incarnation: Incarnation(1), plan_id: 3 };
-        let boot = copy().with_stubs(LogIndex(2));
+        let mut boot = copy();
+        boot.stubs = LogIndex(2);
         assert_eq!(fork(&Options::default(), boot, to), Err(ForkError::Witness));
     }
 

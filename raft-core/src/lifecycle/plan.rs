@@ -148,7 +148,7 @@ fn check_same_history(survivors: &[Inspection]) -> Result<(), PlanError> {
 mod tests {
     use super::*;
     use crate::{
-        log::TermRun,
+        log::Entry,
         membership::configuration::Configuration,
         snapshot::choose::inspect,
         storage::{Boot, HardState},
@@ -161,9 +161,8 @@ mod tests {
         let mut hard = HardState::new(ClusterId(7), GroupId(1), NodeId(node), Incarnation(1));
         hard.term = Term(term);
         let voters = Configuration::new((1..=3).map(NodeId)).expect("three");
-        let runs = alloc::vec![TermRun { first: LogIndex(1), term: Term(1) }];
-        let boot = Boot::new(BootId(1), 1, hard, voters);
-        inspect(&boot.with_log(runs, LogIndex(entries), 0)).expect("a disk")
+        let log = (1..=entries).map(|n| (LogPosition::new(Term(1), LogIndex(n)), Entry::default()));
+        inspect(&Boot::from_log(BootId(1), 1, hard, voters, None, log)).expect("a disk")
     }
 
     #[test]

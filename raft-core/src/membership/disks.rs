@@ -24,11 +24,22 @@ pub(crate) const BINDINGS_MAX: usize =
     2 * Configuration::VOTERS_MAX + Configuration::LEARNERS_MAX + FORMER_MIN;
 
 impl DiskId {
-    /// Derives the id of a new disk from its first boot. The time tells disks apart whose driver
-    /// counts boots and has a fixed seed. The id has only half of the hash, so it does not reveal
-    /// the seed.
+    /// Derives the id of a new disk from its first boot.
     pub(crate) fn of_boot(boot_id: BootId, seed: u64, now: Instant) -> Self {
-        let id = (mint(DISK_ID_SALT, [seed, boot_id.0, now.0]) >> 32) as u32;
+        Self::derive([seed, boot_id.0, now.0])
+    }
+
+    /// Returns the id that a new disk stores with its first term, at the time `now`.
+    ///
+    /// A driver may count its boots, have a fixed seed and start its clock at 0. Only this later
+    /// time then tells its disks apart.
+    pub(crate) fn at_first_term(self, now: Instant) -> Self {
+        if self.0 > Self::CONTESTED.0 { Self::derive([u64::from(self.0), now.0]) } else { self }
+    }
+
+    /// The id has only half of the hash, so it does not reveal the seed.
+    fn derive(words: impl IntoIterator<Item = u64>) -> Self {
+        let id = (mint(DISK_ID_SALT, words) >> 32) as u32;
         Self(id.max(Self::CONTESTED.0.saturating_add(1)))
     }
 
@@ -60,11 +71,6 @@ impl Bindings {
 
     pub(crate) fn get(&self, node: NodeId, incarnation: Incarnation) -> Option<DiskId> {
         find(&self.0, node, incarnation)
-    }
-
-    /// Returns whether any incarnation of `node` is bound.
-    pub(crate) fn has_node(&self, node: NodeId) -> bool {
-        self.0.iter().any(|binding| binding.node == node)
     }
 
     /// Returns whether [`Bindings::add`] would change nothing.
@@ -145,6 +151,11 @@ fn covers(bindings: &[DiskBinding], binding: DiskBinding) -> bool {
 }
 
 impl DiskBinding {
+    /// Returns whether this names both an incarnation and a disk.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.incarnation != Incarnation::NONE && self.disk != DiskId::NONE
+    }
+
     fn is_of(&self, node: NodeId, incarnation: Incarnation) -> bool {
         (self.node, self.incarnation) == (node, incarnation)
     }

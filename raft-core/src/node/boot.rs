@@ -50,7 +50,7 @@ impl Node {
         let commit = committed(&boot);
         forget_old_terms(&options, &mut boot);
         // A unique incarnation identifies its disk already.
-        if boot.wants_disk_id && !options.unique_incarnations {
+        if !boot.omits_disk_id && !options.unique_incarnations {
             let id = DiskId::of_boot(boot.boot_id, boot.seed, now);
             boot.0.hard_state.name_disk(id);
         }
@@ -70,7 +70,7 @@ impl Node {
             stubs,
             last_label,
             skipped,
-            wants_disk_id: _,
+            omits_disk_id: _,
         } = boot.0;
 
         let settings = snapshot.as_ref().map_or_else(|| options.settings(), |meta| meta.settings);

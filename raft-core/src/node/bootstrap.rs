@@ -140,7 +140,9 @@ impl Node {
         let Bootstrap { configuration, position, settings, stage, digest, size_bytes } = bootstrap;
         self.hard.change(&mut self.writes).cluster = cluster;
         if self.hard.term < position.term {
-            self.hard.change(&mut self.writes).term = position.term;
+            let hard = self.hard.change(&mut self.writes);
+            hard.settle_disk(self.now);
+            hard.term = position.term;
             self.changed(Changed::TERM);
         }
 

@@ -147,8 +147,7 @@ fn add_peer(digest: &mut Digest, peer: &Peer, is_leader: bool) {
         may_hold_stubs,
         disk,
         knows_disks,
-        is_refused,
-        has_led,
+        lacks_disk_id,
         progress,
         silence,
         applied,
@@ -171,8 +170,7 @@ fn add_peer(digest: &mut Digest, peer: &Peer, is_leader: bool) {
         incarnation_unlisted,
         may_hold_stubs,
         disk,
-        is_refused,
-        has_led,
+        lacks_disk_id,
         replies,
     ));
     let Removal { departure, notify_at } = &**removal;

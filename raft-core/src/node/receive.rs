@@ -51,8 +51,11 @@ impl Node {
     #[inline(never)]
     pub(crate) fn on_receive(&mut self, envelope: Box<Envelope>) -> Result<(), Rejected> {
         self.check_listening(&envelope)?;
-        if self.is_from_wiped_disk(&envelope) {
-            self.refuse_wiped_disk(&envelope);
+        if self.is_wiped_disk(envelope.sender()) && self.check_address(&envelope).is_ok() {
+            // Two nodes that refuse each other would otherwise reply forever.
+            if !matches!(envelope.message, Message::Disks(_)) {
+                self.refuse_wiped_disk(envelope.sender());
+            }
             return Ok(());
         }
         if let Message::Disks(disks) = &envelope.message {
@@ -145,9 +148,6 @@ impl Node {
             self.set_reply_incarnation(from, from_incarnation, from_current_leader);
         }
         self.on_disk_heard(sender, term);
-        if from_leader && term == self.hard.term {
-            self.on_leading_disk_heard(from);
-        }
         Ok(())
     }
 

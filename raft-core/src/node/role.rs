@@ -42,6 +42,7 @@ impl Node {
     pub(crate) fn enter_term(&mut self, term: Term) {
         assert!(term > self.hard.term, "the term never decreases (inv:monotone)");
         let hard = self.hard.change(&mut self.writes);
+        hard.settle_disk(self.now);
         hard.term = term;
         hard.vote = None;
 
@@ -56,7 +57,6 @@ impl Node {
             peer.replies = Default::default();
             peer.request_due = false;
             peer.granted = None;
-            peer.has_led = false;
         }
 
         self.changed(Changed::TERM);

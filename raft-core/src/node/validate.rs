@@ -9,7 +9,7 @@ use crate::{
     membership::{configuration::Configuration, disks::BINDINGS_MAX},
     message::{AppendEntries, AppendReply, AppendResult, DiskBinding, Message},
     settings::Settings,
-    types::{DiskId, Incarnation, LogPosition, NUMBER_MAX, Term},
+    types::{LogPosition, NUMBER_MAX, Term},
 };
 
 fn check_reply(reply: &AppendReply, term: Term) -> Result<(), Rejected> {
@@ -46,10 +46,8 @@ pub(crate) fn check_message(message: &Message, term: Term) -> Result<(), Rejecte
         }
         Message::NotMember(notice) => notice.configuration_index <= notice.commit,
         Message::Disks(disks) => {
-            let is_complete = |binding: &DiskBinding| {
-                binding.incarnation != Incarnation::NONE && binding.disk != DiskId::NONE
-            };
-            disks.bindings.len() <= BINDINGS_MAX && disks.bindings.iter().all(is_complete)
+            disks.bindings.len() <= BINDINGS_MAX
+                && disks.bindings.iter().all(DiskBinding::is_complete)
         }
         Message::PreVoteReply(_)
         | Message::VoteReply(_)

@@ -61,11 +61,9 @@ pub(crate) struct Peer {
     pub(crate) disk: DiskId,
     /// While leading: whether the peer has shown that it has stored this node's bindings.
     pub(crate) knows_disks: bool,
-    /// Whether the peer's latest message came from a wiped disk.
-    pub(crate) is_refused: bool,
-    /// Whether an admitted disk of the peer has sent a leader's message in the current term. Only a
-    /// node whose disk has an id records this.
-    pub(crate) has_led: bool,
+    /// Whether the peer's latest accepted message stated no disk id. Only a node whose own disk has
+    /// an id records this.
+    pub(crate) lacks_disk_id: bool,
     /// The replication progress. Valid only on a leader.
     pub(crate) progress: Progress,
     /// Whether the peer is responsive. Valid only on a leader.
@@ -124,8 +122,7 @@ impl Peer {
             may_hold_stubs: false,
             disk: DiskId::NONE,
             knows_disks: false,
-            is_refused: false,
-            has_led: false,
+            lacks_disk_id: false,
             replied_at: OptionalInstant::NONE,
             content: Content::Full,
             counts_from: LogIndex::ZERO,

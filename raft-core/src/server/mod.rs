@@ -365,6 +365,7 @@ impl<M: Format, C: Clone> Server<M, C> {
             to_incarnation: self.disk_of(to),
             term: node.term(),
             origin: node.origin(),
+            from_disk: node.own_disk(),
             meta: meta.clone(),
         };
         self.start_transfer(now, send);

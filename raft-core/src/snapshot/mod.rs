@@ -18,6 +18,7 @@ use core::fmt;
 
 use crate::{
     base::text,
+    message::DiskBinding,
     snapshot::meta::SnapshotMeta,
     types::{LogIndex, NodeId, Origin, StageId, Term},
 };
@@ -138,6 +139,9 @@ pub struct ReceivedSnapshot {
     /// The sender's cluster, group and recovery epoch (which identifies the latest forced recovery
     /// from a lost majority), from its `SendSnapshot` request.
     pub origin: Origin,
+    /// The sender's disk, from its `SendSnapshot` request.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub from_disk: Option<DiskBinding>,
 }
 
 /// The part of a write that publishes a snapshot, which makes it the one that the next boot starts

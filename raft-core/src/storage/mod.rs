@@ -19,8 +19,8 @@ use crate::{
     membership::{configuration::Configuration, disks::Bindings},
     snapshot::meta::SnapshotMeta,
     types::{
-        BootId, ClusterId, DiskId, GroupId, Incarnation, LogIndex, LogPosition, NodeId, Origin,
-        RecoveryEpoch, Term,
+        BootId, ClusterId, DiskId, GroupId, Incarnation, Instant, LogIndex, LogPosition, NodeId,
+        Origin, RecoveryEpoch, Term,
     },
 };
 
@@ -92,7 +92,7 @@ pub struct HardState {
     /// returns. Allocated lazily, because the list is empty in most groups.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) markers: Lazy<Vec<LogIndex>>,
-    /// The id of this disk, which the node chooses at its first boot.
+    /// The id of this disk, which the node chooses before it stores its first term.
     #[cfg_attr(feature = "serde", serde(default))]
     pub disk: DiskId,
     /// The disks of the peers, which [`HardState::disk_of`] looks up.
@@ -208,6 +208,13 @@ impl HardState {
         }
     }
 
+    /// Gives a new disk its final id. Call this before each rise of the term.
+    pub(crate) fn settle_disk(&mut self, now: Instant) {
+        if self.term == Term::ZERO {
+            self.disk = self.disk.at_first_term(now);
+        }
+    }
+
     /// Returns whether `configuration` denies this disk its vote: it lists a different incarnation,
     /// or lists the node as a voter without one although this disk may be a replacement
     /// ([`HardState::joined`]).
@@ -314,17 +321,9 @@ pub struct BootState {
     /// The indexes between the snapshot and `applied` that the state machine was told to skip
     /// ([`crate::Apply::skipped`]). Empty for an in-memory state machine.
     pub skipped: Vec<LogIndex>,
-    /// Whether the node gives its disk a [`DiskId`], which it does unless a test uses [`Boot::new`].
+    /// Whether the disk gets no [`DiskId`], like a disk of 0.2.0. Only tests can set this.
     #[cfg_attr(feature = "serde", serde(default))]
-    pub(crate) wants_disk_id: bool,
-}
-
-impl BootState {
-    /// Gives the disk of a test a [`DiskId`], as every other disk has.
-    #[doc(hidden)]
-    pub const fn request_disk_id(&mut self) {
-        self.wants_disk_id = true;
-    }
+    pub omits_disk_id: bool,
 }
 
 impl Boot {
@@ -332,7 +331,7 @@ impl Boot {
     ///
     /// This starts a group without `Node::bootstrap`, and is intended for tests. Every member must
     /// be given the same configuration and cluster id. Differing configurations are not detected
-    /// and can lead to two leaders. The disk gets no [`DiskId`], so its wipe is not detected either.
+    /// and can lead to two leaders.
     #[must_use]
     pub const fn new(
         boot_id: BootId,
@@ -355,7 +354,7 @@ impl Boot {
             stubs: LogIndex::ZERO,
             last_label: Some(0),
             skipped: Vec::new(),
-            wants_disk_id: false,
+            omits_disk_id: false,
         })
     }
 
@@ -377,10 +376,14 @@ impl Boot {
         log: impl IntoIterator<Item = (LogPosition, E)>,
     ) -> Self {
         let mut boot = Self::new(boot_id, seed, hard_state, configuration);
-        boot.0.request_disk_id();
         let covered = snapshot.as_ref().map_or(LogIndex::ZERO, |meta| meta.index());
         if let Some(meta) = snapshot {
-            boot = boot.with_snapshot(meta);
+            boot.0.first = covered.next();
+            boot.0.last = covered;
+            boot.0.applied = covered;
+            boot.0.last_stamp = meta.stamp;
+            boot.0.last_label = Some(meta.label);
+            boot.0.snapshot = Some(Box::new(meta));
         }
 
         for (position, entry) in log {
@@ -408,9 +411,7 @@ impl Boot {
     /// until it is bootstrapped or a leader adds it to a group.
     #[must_use]
     pub fn blank(boot_id: BootId, seed: u64, hard_state: HardState) -> Self {
-        let mut boot = Self::new(boot_id, seed, hard_state, Configuration::default());
-        boot.0.request_disk_id();
-        boot
+        Self::new(boot_id, seed, hard_state, Configuration::default())
     }
 
     /// Sets the index up to which a persistent state machine has durably applied the log.
@@ -426,64 +427,11 @@ impl Boot {
         self.0.skipped = skipped;
         self
     }
-}
 
-/// For simulators and tests, which describe disks that have no entries or are deliberately wrong.
-#[doc(hidden)]
-impl Boot {
-    /// Returns the fields for assignment.
+    /// Returns the fields for assignment, so that a test can describe a disk wrongly. This needs the
+    /// feature `tamper`, which a driver must not enable.
+    #[cfg(feature = "tamper")]
     pub const fn tamper(&mut self) -> &mut BootState {
         &mut self.0
-    }
-
-    /// Sets the summary of the log on disk: the first index of each term, the last index, and the
-    /// timestamp of the last entry. Call this after [`Boot::with_snapshot`].
-    #[must_use]
-    pub fn with_log(mut self, terms: Vec<TermRun>, last: LogIndex, last_stamp: u64) -> Self {
-        if !terms.is_empty() {
-            self.0.last_label = None;
-        }
-        // The log may start below the snapshot.
-        self.0.first = terms.first().map_or(self.first, |run| run.first);
-        self.0.terms = terms;
-        self.0.last = last;
-        self.0.last_stamp = last_stamp;
-        self
-    }
-
-    /// Sets the application-defined number (label) of the last log entry, so that the node need not
-    /// read it from disk. Call this after [`Boot::with_log`].
-    #[must_use]
-    pub const fn with_label(mut self, label: u64) -> Self {
-        self.0.last_label = Some(label);
-        self
-    }
-
-    /// Sets the snapshot to start from, with an empty log and the state machine at the snapshot's
-    /// index. Call this before [`Boot::with_log`] and [`Boot::with_applied`].
-    #[must_use]
-    pub fn with_snapshot(mut self, meta: SnapshotMeta) -> Self {
-        self.0.first = meta.index().next();
-        self.0.last = meta.index();
-        self.0.last_stamp = meta.stamp;
-        self.0.last_label = Some(meta.label);
-        self.0.applied = meta.index();
-        self.0.snapshot = Some(Box::new(meta));
-        self
-    }
-
-    /// Sets the configuration, settings and skip entries that [`BootState::marks`] describes.
-    #[must_use]
-    pub fn with_marks(mut self, marks: Vec<(LogPosition, Entry)>) -> Self {
-        self.0.marks = marks;
-        self
-    }
-
-    /// Sets the index of the last log entry that holds a digest in place of its payload, for a node
-    /// that has been a witness (a voter that stores no commands).
-    #[must_use]
-    pub const fn with_stubs(mut self, stubs: LogIndex) -> Self {
-        self.0.stubs = stubs;
-        self
     }
 }

@@ -384,16 +384,17 @@ mod tests {
 
     /// Returns a valid state with entries 1 and 2 in term 1, and entries 3 to 5 in term 4.
     fn boot() -> Boot {
+        boot_of(None, [1, 1, 4, 4, 4])
+    }
+
+    /// Returns the state of a disk in term 4, whose entries have the given `terms`.
+    fn boot_of(snapshot: Option<SnapshotMeta>, terms: impl IntoIterator<Item = u64>) -> Boot {
         let mut hard = HardState::new(ClusterId(1), GroupId(1), NodeId(1), Incarnation(1));
         hard.term = Term(4);
         hard.vote = Some(NodeId(2));
         let voters = Configuration::new((1..=3).map(NodeId)).unwrap();
-        let run = |first, term| TermRun { first: LogIndex(first), term: Term(term) };
-        Boot::new(BootId(1), 7, hard, voters).with_log(
-            alloc::vec![run(1, 1), run(3, 4)],
-            LogIndex(5),
-            0,
-        )
+        let log = terms.into_iter().zip(1..).map(|(term, n)| (position(term, n), Entry::default()));
+        Boot::from_log(BootId(1), 7, hard, voters, snapshot, log)
     }
 
     /// Validates the state of [`boot`] after `change`.
@@ -476,10 +477,9 @@ mod tests {
     fn a_log_may_have_1024_terms_even_if_the_option_is_lower() {
         let options = Options { term_runs_max: 1, ..Options::default() };
         let of_terms = |runs: u64| {
-            let mut boot = boot();
+            let mut boot = boot_of(None, 1..=runs);
             boot.hard_state.term = Term(runs);
-            let terms = (1..=runs).map(|n| TermRun { first: LogIndex(n), term: Term(n) });
-            check_boot(&options, &boot.with_log(terms.collect(), LogIndex(runs), 0))
+            check_boot(&options, &boot)
         };
 
         assert_eq!(of_terms(1_024), Ok(()));
@@ -495,15 +495,14 @@ mod tests {
     /// Returns the state of [`boot`] with a snapshot at term 4, index 3, and a log that overlaps
     /// it.
     fn with_snapshot() -> Boot {
-        let before = boot();
         let mut meta = SnapshotMeta::empty(
             position(4, 3),
-            before.configuration.clone(),
+            boot().configuration.clone(),
             Options::default().settings(),
             0,
         );
         meta.configuration_index = LogIndex(2);
-        before.clone().with_snapshot(meta).with_log(before.terms.clone(), before.last, 0)
+        boot_of(Some(meta), [1, 1, 4, 4, 4])
     }
 
     /// Validates the state of [`with_snapshot`] after `change`.
@@ -612,8 +611,9 @@ mod tests {
             (position(term, index), entry)
         };
         let validate = |marks: &[(u64, u64)]| {
-            let marks = marks.iter().map(|(term, index)| mark(*term, *index)).collect();
-            check_boot(&Options::default(), &with_snapshot().with_marks(marks))
+            let mut boot = with_snapshot();
+            boot.marks = marks.iter().map(|(term, index)| mark(*term, *index)).collect();
+            check_boot(&Options::default(), &boot)
         };
 
         assert_eq!(validate(&[(4, 4), (4, 5)]), Ok(()));

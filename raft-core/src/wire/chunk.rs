@@ -2,28 +2,44 @@
 //!
 //! These messages travel without an envelope. Each is encoded as a record, like those on disk, with
 //! a length and a checksum in front.
+//!
+//! A transfer that names its sender's disk needs format 2, which 0.2.0 rejects. The node therefore
+//! names no disk to a peer that has responded without one.
 
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
 use super::{
-    part::{Part, choice, fields, parts},
-    record::{RecordError, get_record, put_record},
+    part::{Fields, Part, choice, fields},
+    record::{CHUNK, CHUNK_FORMAT, FORMAT, RecordError, get_record, put_record_in},
 };
 use crate::{
     base::cursor::{Cursor, CursorError, put_bytes},
+    message::DiskBinding,
     snapshot::chunk::{ChunkMessage, ChunkRefusal, StreamId},
 };
 
-const CHUNK: u8 = b'c';
+/// The sender's disk is not part of this encoding, because it follows the message.
+impl Part for StreamId {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.leader.put(out);
+        self.term.put(out);
+        self.position.put(out);
+        self.origin.put(out);
+    }
 
-parts!(StreamId {
-    leader;
-    term;
-    position;
-    origin;
-});
+    fn get(cursor: &mut Cursor) -> Result<Self, CursorError> {
+        Ok(Self {
+            leader: Part::get(cursor)?,
+            term: Part::get(cursor)?,
+            position: Part::get(cursor)?,
+            origin: Part::get(cursor)?,
+            from_disk: None,
+        })
+    }
+}
+
 choice!(ChunkRefusal {
     0 => Overloaded {},
     1 => StaleTerm {},
@@ -53,18 +69,22 @@ impl Part for Bytes {
 
 struct Chunk {
     message: ChunkMessage,
+    from_disk: Option<DiskBinding>,
 }
 
 fields!(Chunk {
     message;
+    from_disk since 2 or None;
 });
 
 impl ChunkMessage {
     /// Encodes the message as a checksummed record.
     #[must_use]
     pub fn encode(&self) -> Bytes {
+        let chunk = Chunk { message: self.clone(), from_disk: self.stream().from_disk };
+        let format = if chunk.is_lossless(FORMAT) { FORMAT } else { CHUNK_FORMAT };
         let mut out = Vec::new();
-        put_record(CHUNK, &mut out, |out| self.put(out));
+        put_record_in(format, CHUNK, &mut out, |out| chunk.put(format, out));
         out.into()
     }
 
@@ -75,6 +95,8 @@ impl ChunkMessage {
     /// Returns a [`RecordError`] if the record is truncated, corrupt or malformed. Treat the
     /// message as lost.
     pub fn decode(bytes: Bytes) -> Result<Self, RecordError> {
-        get_record::<Chunk>(CHUNK, "ChunkMessage", bytes).map(|chunk| chunk.message)
+        let Chunk { mut message, from_disk } = get_record(CHUNK, "ChunkMessage", bytes)?;
+        message.stream_mut().from_disk = from_disk;
+        Ok(message)
     }
 }

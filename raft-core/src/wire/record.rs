@@ -33,12 +33,15 @@ use crate::{
 pub const RECORD_HEADER_BYTES: usize = 16;
 /// The maximum size in bytes of a nested record, such as snapshot metadata inside a message.
 pub(crate) const RECORD_BYTES_MAX: usize = 1 << 20;
-/// The format version of all records except the hard state.
+/// The first format version, which is the only one of most records.
 pub(super) const FORMAT: u8 = 1;
 /// The newest format version of the hard state. Each hard state is written in the oldest format
 /// that can represent it.
 const HARD_STATE_FORMAT: u8 = 4;
+/// The newest format version of a snapshot transfer message.
+pub(super) const CHUNK_FORMAT: u8 = 2;
 
+pub(super) const CHUNK: u8 = b'c';
 const HARD_STATE: u8 = b'h';
 const SNAPSHOT_META: u8 = b's';
 const ENTRY: u8 = b'e';
@@ -216,7 +219,11 @@ impl Part for Settings {
 
 /// Returns the newest supported format version for records with `tag`.
 const fn newest_format(tag: u8) -> u8 {
-    if tag == HARD_STATE { HARD_STATE_FORMAT } else { FORMAT }
+    match tag {
+        HARD_STATE => HARD_STATE_FORMAT,
+        CHUNK => CHUNK_FORMAT,
+        _ => FORMAT,
+    }
 }
 
 /// Appends a record with `tag` to `out`, using `body` to write its contents.
@@ -224,7 +231,12 @@ pub(crate) fn put_record(tag: u8, out: &mut Vec<u8>, body: impl FnOnce(&mut Vec<
     put_record_in(FORMAT, tag, out, body);
 }
 
-fn put_record_in(format: u8, tag: u8, out: &mut Vec<u8>, body: impl FnOnce(&mut Vec<u8>)) {
+pub(super) fn put_record_in(
+    format: u8,
+    tag: u8,
+    out: &mut Vec<u8>,
+    body: impl FnOnce(&mut Vec<u8>),
+) {
     let start = out.len();
     out.extend_from_slice(&[0; RECORD_HEADER_BYTES]);
     body(out);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{
     part::{Fields, Part, choice, fields, parts},
-    record::{FORMAT, RecordError, get_record, put_record},
+    record::{FORMAT, RecordError, get_record, put_record, validate_record},
 };
 use crate::{
     base::cursor::{Cursor, CursorError},
@@ -17,9 +17,11 @@ use crate::{
     types::{Membership, NodeId},
 };
 
+const OFFER: u8 = b'o';
+
 /// Implements [`Fields`], `encode` and `decode` for a struct. Syntax: `tag => Type { field; }`.
 macro_rules! record {
-    ($tag:literal => $name:ident { $($field:ident;)* }) => {
+    ($tag:expr => $name:ident { $($field:ident;)* }) => {
         fields!($name { $($field;)* });
 
         impl $name {
@@ -43,12 +45,13 @@ macro_rules! record {
     };
 }
 
-record!(b'o' => SendSnapshot {
+record!(OFFER => SendSnapshot {
     id;
     to;
     to_incarnation;
     term;
     origin;
+    from_disk;
     meta;
 });
 record!(b'r' => ReceivedSnapshot {
@@ -57,6 +60,7 @@ record!(b'r' => ReceivedSnapshot {
     from;
     term;
     origin;
+    from_disk;
 });
 record!(b'm' => ConfigChange {
     expect;
@@ -98,6 +102,26 @@ record!(b'i' => Inspection {
     lost_data;
     lacks_data;
 });
+
+impl SendSnapshot {
+    /// Returns one packet with this request and the snapshot's `data`. For data that is too large
+    /// for that, use [`Transfers`](crate::driver::Transfers).
+    #[must_use]
+    pub fn encode_with(&self, data: &[u8]) -> Bytes {
+        [&self.encode(), data].concat().into()
+    }
+
+    /// Decodes a packet written by [`SendSnapshot::encode_with`], and verifies its data.
+    ///
+    /// # Errors
+    /// Returns a [`RecordError`] if the packet is truncated or corrupt, or is of another type, such
+    /// as a frame of messages.
+    pub fn decode_with(mut packet: Bytes) -> Result<(Self, Bytes), RecordError> {
+        let end = validate_record(OFFER, &packet)?.end;
+        let offer = Self::decode(packet.split_to(end))?;
+        if offer.meta.is_whole(&packet) { Ok((offer, packet)) } else { Err(RecordError::Checksum) }
+    }
+}
 
 parts!(SnapshotId {
     tag;

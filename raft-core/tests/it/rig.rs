@@ -241,7 +241,7 @@ impl Rig {
         image: Image,
         sender: (u64, u64, Origin),
     ) -> Result<Accepted, Rejected> {
-        self.cluster.stage(to, image, sender).unwrap()
+        self.cluster.stage(to, image, sender, None).unwrap()
     }
 
     /// Delivers the in-flight snapshots, and reports success or failure to each running sender.

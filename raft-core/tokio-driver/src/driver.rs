@@ -4,31 +4,23 @@ use bytes::Bytes;
 use futures_util::{StreamExt, future::LocalBoxFuture, stream::FuturesUnordered};
 use raft_core::{
     Bootstrap, Change, ClusterId, Configuration, GroupId, HardState, Incarnation, Input,
-    Membership, Node, NodeId, Options, Output, ReadRequest, ReceivedSnapshot, SendFailure,
-    SendSnapshot, SnapshotMeta, SnapshotTaken, StageId,
-    driver::{AnyTicket, Batch, Callers, End, Journal},
+    Membership, Node, NodeId, Options, Output, ReadRequest, SendFailure, SendSnapshot,
+    SnapshotMeta, SnapshotTaken, StageId,
+    driver::{Batch, Callers, End, Journal},
+    notification, request_result,
     wire::Peers,
 };
-use serde::{Deserialize, Serialize};
 
 use crate::{Event, Io, Machine, Reply, Request, Responder, Result, store};
 
 /// Snapshots from peers are dropped while this many disk operations are pending.
 const JOBS_MAX: usize = 16;
 
-#[derive(Serialize, Deserialize)]
-enum Packet {
-    Frame(Bytes),
-    Snapshot { offer: Bytes, data: Bytes },
-}
-
 /// A disk operation that has completed.
 enum Done {
     Saved(Box<Batch>),
-    EntriesRead(Input),
     SnapshotTaken(StageId, Box<SnapshotMeta>, SnapshotTaken),
-    SnapshotRead(Box<SendSnapshot>, Option<Bytes>),
-    SnapshotReceived(Box<ReceivedSnapshot>),
+    Report(Input),
     Removed,
 }
 
@@ -104,8 +96,8 @@ impl<'a, I: Io> Driver<'a, I> {
                 self.step(Input::Tick);
             }
             event = io.next_event() => match event {
-                Event::Packet(from, packet) => self.receive(from, &packet)?,
-                Event::Request(request, respond) => self.request(request, respond),
+                Event::Packet(from, packet) => self.receive(from, packet)?,
+                Event::Request(request, respond) => self.request(request, respond)?,
             },
         }
         Ok(())
@@ -120,16 +112,14 @@ impl<'a, I: Io> Driver<'a, I> {
             Output::ReadEntries(request) => match self.journal.segment_for(&request) {
                 None => self.step(self.journal.answer(&request)),
                 Some(read) => self.start(async move {
-                    Ok(Done::EntriesRead(match io.read(&read.segment().to_string()).await {
-                        Ok(bytes) => read.answer(&bytes),
-                        Err(_) => read.failed(),
-                    }))
+                    let bytes = io.read(&read.segment().to_string()).await.ok();
+                    Ok(Done::Report(read.answer(bytes.as_deref())))
                 }),
             },
             Output::Send(envelope) => {
                 let mut frame = Vec::new();
                 if self.peers.encode(&envelope, &mut frame).is_ok() {
-                    self.send(envelope.to, &Packet::Frame(frame.into()))?;
+                    io.send(envelope.to, frame.into());
                 }
             }
             Output::Apply(apply) => {
@@ -150,12 +140,7 @@ impl<'a, I: Io> Driver<'a, I> {
                     Ok(Done::SnapshotTaken(stage, meta, taken))
                 });
             }
-            Output::SendSnapshot(offer) => match self.journal.snapshot_of(&offer.meta).cloned() {
-                None => self.finish(Done::SnapshotRead(offer, None))?,
-                Some(snapshot) => self.start(async move {
-                    Ok(Done::SnapshotRead(offer, store::load_snapshot(io, &snapshot).await.ok()))
-                }),
-            },
+            Output::SendSnapshot(offer) => self.send_snapshot(*offer),
             // The loop waits for this read, which keeps the apply queue in order.
             Output::InstallSnapshot(meta) => {
                 if let Some(snapshot) = self.journal.snapshot_of(&meta) {
@@ -165,17 +150,7 @@ impl<'a, I: Io> Driver<'a, I> {
                 }
             }
             Output::Halted(reason) => return Err(reason.into()),
-            // `Callers::ended` has handled these.
-            Output::ReadReady { .. }
-            | Output::ReadFailed { .. }
-            | Output::Admitted { .. }
-            | Output::Outcome { .. }
-            | Output::OperationEnded { .. } => {}
-            // Notifications need no action.
-            Output::RoleChanged { .. }
-            | Output::ConfigChanged(_)
-            | Output::LifecycleChanged { .. }
-            | Output::Note(_) => {}
+            request_result!() | notification!() => {} // `Callers::ended` has handled the results
         }
         Ok(())
     }
@@ -194,79 +169,71 @@ impl<'a, I: Io> Driver<'a, I> {
                     });
                 }
             }
-            Done::EntriesRead(report) => self.step(report),
             Done::SnapshotTaken(stage, meta, taken) => {
                 self.journal.snapshot_taken(stage, *meta, taken)?;
             }
-            Done::SnapshotRead(offer, Some(data)) => {
-                self.send(offer.to, &Packet::Snapshot { offer: offer.encode(), data })?;
-                self.step(Input::SnapshotSent(offer.id));
-            }
-            Done::SnapshotRead(offer, None) => {
-                self.step(Input::SnapshotSendFailed { id: offer.id, failure: SendFailure::Failed });
-            }
-            Done::SnapshotReceived(received) => {
-                let stage = received.stage;
-                if self.node.step(io.now(), Input::SnapshotReceived(received)).is_err() {
-                    self.journal.discard(stage);
-                }
-            }
+            Done::Report(report) => self.step(report),
             Done::Removed => {}
         }
         Ok(())
     }
 
-    /// Handles a packet from a peer. An invalid packet is dropped, like a lost one.
-    fn receive(&mut self, from: NodeId, packet: &[u8]) -> Result {
-        let io = self.io;
-        match postcard::from_bytes(packet) {
-            Ok(Packet::Frame(frame)) => {
-                for envelope in self.peers.decode(frame).into_iter().flatten() {
-                    if envelope.from == from {
-                        self.step(Input::Receive(Box::new(envelope)));
-                    }
+    fn send_snapshot(&mut self, offer: SendSnapshot) {
+        let (io, snapshot) = (self.io, self.journal.snapshot_of(&offer.meta).cloned());
+        self.start(async move {
+            if let Some(snapshot) = snapshot
+                && let Ok(data) = store::load_snapshot(io, &snapshot).await
+            {
+                io.send(offer.to, offer.encode_with(&data));
+                return Ok(Done::Report(Input::SnapshotSent(offer.id)));
+            }
+            let failure = SendFailure::Failed;
+            Ok(Done::Report(Input::SnapshotSendFailed { id: offer.id, failure }))
+        });
+    }
+
+    /// Handles a frame or a snapshot from a peer. An invalid packet is dropped, like a lost one.
+    fn receive(&mut self, from: NodeId, packet: Bytes) -> Result {
+        match SendSnapshot::decode_with(packet.clone()) {
+            Ok(_) if self.jobs.len() >= JOBS_MAX => {}
+            Ok((offer, data)) => {
+                let (io, stage) = (self.io, self.journal.new_stage()?);
+                let report = Input::SnapshotReceived(Box::new(offer.received(from, stage)));
+                self.start(async move {
+                    store::save_snapshot(io, stage, data).await.map(|()| Done::Report(report))
+                });
+            }
+            Err(_) => {
+                let envelopes = self.peers.decode(packet).into_iter().flatten();
+                for envelope in envelopes.filter(|envelope| envelope.from == from) {
+                    self.step(Input::Receive(Box::new(envelope)));
                 }
             }
-            Ok(Packet::Snapshot { offer, data }) => {
-                let Ok(offer) = SendSnapshot::decode(offer) else { return Ok(()) };
-                if offer.meta.is_whole(&data) && self.jobs.len() < JOBS_MAX {
-                    let stage = self.journal.new_stage()?;
-                    self.start(async move {
-                        store::save_snapshot(io, stage, data).await?;
-                        Ok(Done::SnapshotReceived(Box::new(offer.received(from, stage))))
-                    });
-                }
-            }
-            Err(_) => {}
         }
         Ok(())
     }
 
-    fn request(&mut self, request: Request, respond: Responder) {
+    fn request(&mut self, request: Request, respond: Responder) -> Result {
         let now = self.io.now();
         match request {
             Request::Write(command) => match self.node.propose(now, command) {
-                Ok(ticket) => self.wait(ticket, Bytes::new(), respond),
+                Ok(ticket) => self.callers.wait(ticket, Caller { query: Bytes::new(), respond })?,
                 Err(error) => respond(Reply::NoEffect(error.to_string())),
             },
             Request::Read(query) => match self.node.read_with(now, ReadRequest::default()) {
-                Ok(ticket) => self.wait(ticket, query, respond),
+                Ok(ticket) => self.callers.wait(ticket, Caller { query, respond })?,
                 Err(error) => respond(Reply::NoEffect(error.to_string())),
             },
             Request::StaleRead(query) => respond(Reply::Done(self.machine.query(&query))),
             Request::Change(change) => match self.node.change(now, change) {
-                Ok(Change::Begun(ticket)) => self.wait(ticket, Bytes::new(), respond),
+                Ok(Change::Begun(ticket)) => {
+                    self.callers.wait(ticket, Caller { query: Bytes::new(), respond })?;
+                }
                 Ok(Change::Unchanged(_)) => respond(Reply::Done(Bytes::new())),
                 Err(error) => respond(Reply::NoEffect(error.to_string())),
             },
         }
-    }
-
-    fn wait(&mut self, ticket: impl Into<AnyTicket>, query: Bytes, respond: Responder) {
-        if let Err(full) = self.callers.wait(ticket, Caller { query, respond }) {
-            let reply = Reply::Unknown(full.to_string());
-            (full.caller.respond)(reply);
-        }
+        Ok(())
     }
 
     /// Responds to a request that has ended in any way other than by being applied.
@@ -281,12 +248,7 @@ impl<'a, I: Io> Driver<'a, I> {
 
     fn step(&mut self, input: Input) {
         // Rejections are normal, for example of a vote that arrives late, and change nothing.
-        let _rejected = self.node.step(self.io.now(), input);
-    }
-
-    fn send(&self, to: NodeId, packet: &Packet) -> Result {
-        self.io.send(to, postcard::to_vec(packet)?.into());
-        Ok(())
+        let _rejected = self.journal.step(&mut self.node, self.io.now(), input);
     }
 
     fn start(&mut self, job: impl Future<Output = Result<Done>> + 'a) {

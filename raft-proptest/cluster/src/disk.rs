@@ -6,9 +6,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use raft_core::{
-    Boot, BootId, ClusterId, Configuration, Entries, Entry, EntryKind, GroupId, HardState,
-    Incarnation, LogIndex, LogPosition, NodeId, Persist, PersistAck, SnapshotMeta, StageId,
-    TermRun,
+    Boot, BootId, ClusterId, Configuration, Entries, Entry, GroupId, HardState, Incarnation,
+    LogIndex, LogPosition, NodeId, Persist, PersistAck, SnapshotMeta, StageId,
 };
 
 use crate::machine::Image;
@@ -293,27 +292,16 @@ impl Disk {
 
     /// Summarises the disk for `Node::boot`. `id` is both the boot id and the random seed, and
     /// `initial` is the configuration that the disk was created with.
+    ///
+    /// The disk gets no id, so that a test sees only the messages and writes of Raft itself.
     #[must_use]
     pub fn boot(&self, id: u64, initial: &Configuration) -> Boot {
-        let mut boot = Boot::new(BootId(id), id, self.hard.clone(), initial.clone());
-        if let Some(image) = &self.snapshot {
-            boot = boot.with_snapshot(image.meta.clone());
-        }
+        let (hard, initial) = (self.hard.clone(), initial.clone());
+        let snapshot = self.snapshot.as_ref().map(|image| image.meta.clone());
+        let log = self.log.iter().map(|(position, entry)| (*position, entry));
 
-        if let Some((last, entry)) = self.log.last() {
-            let runs = self.log.chunk_by(|(previous, _), (next, _)| previous.term == next.term);
-            let starts = runs.filter_map(<[_]>::first);
-            let terms = starts.map(|(at, _)| TermRun { first: at.index, term: at.term });
-            boot = boot.with_log(terms.collect(), last.index, entry.stamp).with_label(entry.label);
-        }
-
-        let base = self.base().index;
-        let marks = self.log.iter().filter(|(at, entry)| {
-            (at.index > base && entry.kind.is_mark()) || entry.kind == EntryKind::SKIP
-        });
-        let last_stub =
-            self.log.iter().rfind(|(_, entry)| entry.kind.is_stub() && entry.kind.is_known(1));
-        let last_stub = last_stub.map_or(LogIndex::ZERO, |(at, _)| at.index);
-        boot.with_marks(marks.cloned().collect()).with_stubs(last_stub)
+        let mut boot = Boot::from_log(BootId(id), id, hard, initial, snapshot, log);
+        boot.tamper().omits_disk_id = true;
+        boot
     }
 }

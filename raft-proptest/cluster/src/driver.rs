@@ -1,8 +1,8 @@
 //! The cluster's driver: it executes the outputs of nodes, delivers messages and advances time.
 
 use raft_core::{
-    Accepted, AppendResult, Envelope, Input, LogIndex, Membership, Message, NodeId, Origin, Output,
-    ReceivedSnapshot, Rejected, SendFailure, SendSnapshot, StageId, Term,
+    Accepted, AppendResult, DiskBinding, Envelope, Input, LogIndex, Membership, Message, NodeId,
+    Origin, Output, ReceivedSnapshot, Rejected, SendFailure, SendSnapshot, StageId, Term,
 };
 
 use crate::{
@@ -218,13 +218,20 @@ impl Cluster {
         to: u64,
         image: Image,
         (from, term, origin): (u64, u64, Origin),
+        from_disk: Option<DiskBinding>,
     ) -> Response {
         let stage = self.next_stage();
         let meta = image.meta.clone();
         self.server_mut(to)?.disk.stages.insert(stage.0, image);
 
-        let received =
-            ReceivedSnapshot { stage, meta, from: NodeId(from), term: Term(term), origin };
+        let received = ReceivedSnapshot {
+            stage,
+            meta,
+            from: NodeId(from),
+            term: Term(term),
+            origin,
+            from_disk,
+        };
         let response = self.step(to, Input::SnapshotReceived(Box::new(received)))?;
 
         if response.is_err() {
@@ -242,7 +249,8 @@ impl Cluster {
         let Parcel { from, send, image } = parcel;
         let up = self.server(send.to.0)?.up;
         if up {
-            let _rejected = self.stage(send.to.0, image, (from, send.term.0, send.origin))?;
+            let sender = (from, send.term.0, send.origin);
+            let _rejected = self.stage(send.to.0, image, sender, send.from_disk)?;
         }
         Ok(up)
     }

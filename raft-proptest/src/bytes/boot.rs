@@ -5,8 +5,8 @@
 //! polled and ticked.
 
 use raft_core::{
-    Boot, BootError, BootId, Configuration, Incarnation, Input, Instant, LogIndex, LogPosition,
-    Node, NodeId, Options, Output, Term, TermRun,
+    Boot, BootError, BootId, Configuration, Entry, Incarnation, Input, Instant, LogIndex,
+    LogPosition, Node, NodeId, Options, Output, Term, TermRun,
 };
 
 use super::{
@@ -47,14 +47,16 @@ fn arbitrary_boot(source: &mut Source<'_>) -> Boot {
         1 => arbitrary::configuration(source),
         _ => Configuration::new([1, 2, 3].map(NodeId)).unwrap_or_default(),
     };
-    let mut boot = Boot::new(BootId(source.near(1)), source.word(), hard, initial);
-    if source.rarely(2) {
+    let (boot_id, seed) = (BootId(source.near(1)), source.word());
+    let snapshot = source.rarely(2).then(|| {
         let base = LogPosition::new(Term(source.near(2)), LogIndex(source.near(5)));
-        boot = boot.with_snapshot(arbitrary::meta(source, base));
-    }
+        arbitrary::meta(source, base)
+    });
+    let mut boot = Boot::from_log::<Entry>(boot_id, seed, hard, initial, snapshot, []);
+    let state = boot.tamper();
 
     // The log usually starts directly after the snapshot, and its terms usually increase from 1.
-    let mut at = LogPosition::new(Term(source.near(1)), LogIndex(source.near(boot.first.0)));
+    let mut at = LogPosition::new(Term(source.near(1)), LogIndex(source.near(state.first.0)));
     let mut terms = Vec::new();
     for _ in 0..source.below(6) {
         terms.push(TermRun { first: at.index, term: at.term });
@@ -64,22 +66,24 @@ fn arbitrary_boot(source: &mut Source<'_>) -> Boot {
         );
     }
 
-    let stamp = source.number();
-    let last = if terms.is_empty() { boot.last } else { at.index };
-    boot = boot.with_log(terms, LogIndex(source.near(last.0)), stamp);
-    boot.tamper().first = LogIndex(source.near(boot.first.0));
-    boot.tamper().applied = LogIndex(source.near(boot.applied.0));
+    state.last_stamp = source.number();
+    if let Some(run) = terms.first() {
+        (state.first, state.last, state.last_label) = (run.first, at.index, None);
+    }
+    state.terms = terms;
+    state.last = LogIndex(source.near(state.last.0));
+    state.first = LogIndex(source.near(state.first.0));
+    state.applied = LogIndex(source.near(state.applied.0));
     if !source.rarely(3) {
-        boot.tamper().hard_state.term = boot.hard_state.term.max(at.term);
-        boot.tamper().hard_state.incarnation = boot.hard_state.incarnation.max(Incarnation(1));
+        state.hard_state.term = state.hard_state.term.max(at.term);
+        state.hard_state.incarnation = state.hard_state.incarnation.max(Incarnation(1));
     }
 
-    let mut marks = Vec::new();
     for _ in 0..source.below(3) {
         let position = arbitrary::position(source, at);
-        marks.push((position, arbitrary::entry(source, position.index.0)));
+        state.marks.push((position, arbitrary::entry(source, position.index.0)));
     }
-    boot.with_marks(marks)
+    boot
 }
 
 /// Boots a node from options and disk contents generated from `bytes`, then polls and ticks it a

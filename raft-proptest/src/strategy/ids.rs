@@ -5,10 +5,11 @@
 
 use proptest::prelude::*;
 use raft_core::{
-    Boot, BootId, ClusterId, Configuration, GroupId, HardState, Incarnation, NodeId, Options, Term,
+    Boot, BootId, ClusterId, Configuration, Entry, GroupId, HardState, Incarnation, LogIndex,
+    LogPosition, NodeId, Options, Term,
 };
 
-use super::log::{TermRuns, term_runs};
+use super::log::terms;
 use crate::bytes::arbitrary;
 
 /// The cluster id that all strategies use.
@@ -69,19 +70,22 @@ pub fn options() -> impl Strategy<Value = Options> {
 /// Generates boot data for node 1 in a group of one to five voters, with a log of up to twelve
 /// entries.
 pub fn boot() -> impl Strategy<Value = Boot> {
-    (1..=5_u64, term_runs(12), 0..3_u64, any::<u64>(), 0..4_u64).prop_map(
+    (1..=5_u64, terms(12), 0..3_u64, any::<u64>(), 0..4_u64).prop_map(
         |(count, log, terms_ahead, seed, vote)| boot_data(count, &log, terms_ahead, seed, vote),
     )
 }
 
-fn boot_data(count: u64, log: &TermRuns, terms_ahead: u64, seed: u64, vote: u64) -> Boot {
+fn boot_data(count: u64, log: &[u64], terms_ahead: u64, seed: u64, vote: u64) -> Boot {
     let mut hard = blank();
-    hard.term = Term(log.last().term.0.saturating_add(terms_ahead));
+    hard.term = Term(log.last().unwrap_or(&0).saturating_add(terms_ahead));
     hard.vote = (hard.term > Term::ZERO && vote > 0 && vote <= count).then_some(NodeId(vote));
 
-    let last = log.last().index;
-    let mut boot =
-        Boot::new(BootId(1), seed, hard, voters(count)).with_log(log.runs().to_vec(), last, last.0);
+    let entries = log.iter().zip(1..).map(|(term, index)| {
+        (LogPosition::new(Term(*term), LogIndex(index)), Entry { stamp: index, ..Entry::default() })
+    });
+    let mut boot = Boot::from_log(BootId(1), seed, hard, voters(count), None, entries);
+    // The rig restarts the node without a disk id too.
+    boot.tamper().omits_disk_id = true;
 
     // Most drivers supply the last entry's application-defined label. Without it, the node reads
     // that entry from its store before it campaigns.

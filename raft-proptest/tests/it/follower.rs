@@ -121,7 +121,8 @@ proptest! {
     ) {
         let mut options = Options::default();
         options.check_quorum = sticky;
-        let boot = Boot::new(BootId(1), 1, blank(), voters(4));
+        let mut boot = Boot::new(BootId(1), 1, blank(), voters(4));
+        boot.tamper().omits_disk_id = true; // The model has no disk ids.
         let mut node = Node::boot(options.clone(), boot, Instant(0)).expect("an empty disk boots");
         let mut model = FollowerModel::new(options.election_min_ns, sticky);
 

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use proptest::{prelude::*, sample::Index};
 use raft_core::{
-    AppendReply, AppendResult, Boot, BootId, ClusterId, DiskId, Envelope, Incarnation, Input,
-    Instant, LogIndex, Message, Node, NodeId, Options, Output, PersistAck, RecoveryEpoch, Role,
-    Term, VoteReply,
+    AppendReply, AppendResult, Boot, BootId, ClusterId, DiskId, Entry, Envelope, Incarnation,
+    Input, Instant, LogIndex, LogPosition, Message, Node, NodeId, Options, Output, PersistAck,
+    RecoveryEpoch, Role, Term, VoteReply,
 };
 use raft_proptest::{
     model::majority::{LeaderModel, is_majority},
@@ -70,15 +70,11 @@ fn boot(count: u64, log: &[u64]) -> Node {
     options.pre_vote = false;
     options.check_quorum = false;
 
-    let runs = TermRuns::of(log);
     let mut hard = blank();
-    hard.term = runs.last().term;
-    let mut boot = Boot::new(BootId(1), 1, hard, voters(count)).with_log(
-        runs.runs().to_vec(),
-        runs.last().index,
-        0,
-    );
-    boot.tamper().last_label = Some(0);
+    hard.term = TermRuns::of(log).last().term;
+    let entries = (log.iter().zip(1..))
+        .map(|(term, index)| (LogPosition::new(Term(*term), LogIndex(index)), Entry::default()));
+    let boot = Boot::from_log(BootId(1), 1, hard, voters(count), None, entries);
     Node::boot(options, boot, Instant(0)).expect("a legal disk boots")
 }
 

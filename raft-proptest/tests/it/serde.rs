@@ -183,7 +183,8 @@ fn disks_and_snapshots_round_trip() {
         assert_round_trip(&meta);
 
         let term = meta.position.term;
-        assert_round_trip(&Boot::blank(BootId(2), 3, hard).with_snapshot(meta.clone()));
+        let (members, snapshot) = (Configuration::default(), Some(meta.clone()));
+        assert_round_trip(&Boot::from_log::<Entry>(BootId(2), 3, hard, members, snapshot, []));
         let epoch = RecoveryEpoch { number, plan_id: 5 };
         let origin = Origin { cluster: ClusterId(7), group: GroupId(1), epoch };
         assert_round_trip(&ReceivedSnapshot {
@@ -192,6 +193,7 @@ fn disks_and_snapshots_round_trip() {
             from: NodeId(2),
             term,
             origin,
+            from_disk: None,
         });
     }
 

@@ -141,21 +141,19 @@ impl SegmentRead {
         self.segment
     }
 
-    /// Returns the input for the node, given all bytes of the segment. If the bytes are corrupt or
+    /// Returns the input for the node, given all bytes of the segment, or `None` if it could not be
+    /// read. The node then asks again if it still needs the entries. If the bytes are corrupt or
     /// belong to another segment, the input halts the node.
     #[must_use]
-    pub fn answer(self, bytes: &[u8]) -> Input {
-        match Replay::start(bytes) {
-            Ok(replay) if replay.head().file == self.file => replay.log().answer(&self.request),
-            _ => Input::EntriesReadFailed { id: self.request.id, failure: FetchFailure::Broken },
-        }
-    }
-
-    /// Returns the input for the node if the segment could not be read. The node asks again if it
-    /// still needs the entries.
-    #[must_use]
-    pub const fn failed(self) -> Input {
-        Input::EntriesReadFailed { id: self.request.id, failure: FetchFailure::Busy }
+    pub fn answer(self, bytes: Option<&[u8]>) -> Input {
+        let failure = match bytes.map(Replay::start) {
+            Some(Ok(replay)) if replay.head().file == self.file => {
+                return replay.log().answer(&self.request);
+            }
+            Some(_) => FetchFailure::Broken,
+            None => FetchFailure::Busy,
+        };
+        Input::EntriesReadFailed { id: self.request.id, failure }
     }
 }
 

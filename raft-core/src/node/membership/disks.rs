@@ -1,11 +1,9 @@
 //! Detection of a wiped disk that has kept its incarnation.
 //!
-//! Every message names the disk of its sender. The first message that a node accepts binds the
+//! Every message and snapshot names its sender's disk. The first one that a node accepts binds the
 //! sender's incarnation to that disk, in the hard state. Followers rarely hear from each other, so
 //! a leader also exchanges its bindings with each peer. A message from any other disk takes no
 //! effect, and is answered with the bindings, from which that disk learns to quarantine itself.
-//!
-//! A snapshot names no disk, so the messages before it must vouch for its sender.
 
 use crate::{
     error::Rejected,
@@ -15,64 +13,37 @@ use crate::{
     node::{Node, validate::check_message},
     peer::Peer,
     role::state::RoleState,
-    storage::DisableReason,
-    types::{DiskId, Incarnation, NodeId, Role, Term},
+    storage::{DisableReason, HardState},
+    types::{DiskId, Incarnation, Role, Term},
 };
 
 impl Node {
-    /// Returns whether the sender of `envelope` has another disk than its incarnation is bound to.
-    pub(crate) fn is_from_wiped_disk(&self, envelope: &Envelope) -> bool {
-        let bound = self.hard.disk_of(envelope.from, envelope.from_incarnation);
-        bound.is_some_and(|disk| !disk.admits(envelope.from_disk))
-            && self.check_address(envelope).is_ok()
+    /// Returns this node's disk, as its snapshots name it, unless the disk has no id.
+    pub(crate) fn own_disk(&self) -> Option<DiskBinding> {
+        let HardState { node, incarnation, disk, .. } = *self.hard;
+        Some(DiskBinding { node, incarnation, disk }).filter(DiskBinding::is_complete)
     }
 
-    /// Returns whether a snapshot that `from` has sent in `term` may come from a wiped disk.
-    ///
-    /// A leader keeps sending heartbeats during a transfer, so a genuine snapshot follows a message
-    /// of its term's leader, or is sent again after one.
-    pub(crate) fn doubts_snapshot_of(&self, from: NodeId, term: Term) -> bool {
-        if !self.hard.bindings.has_node(from) {
-            return false;
-        }
-
-        let peer = self.peer(from);
-        // A transfer can delay heartbeats for so long that this node has given up on its leader.
-        let knows_leader = self.leader.is_some() || peer.is_some_and(|peer| peer.has_led);
-        term != self.hard.term || !knows_leader || peer.is_some_and(|peer| peer.is_refused)
+    /// Returns whether `sender` is another disk than its incarnation is bound to.
+    pub(crate) fn is_wiped_disk(&self, sender: DiskBinding) -> bool {
+        let bound = self.hard.disk_of(sender.node, sender.incarnation);
+        bound.is_some_and(|disk| !disk.admits(sender.disk))
     }
 
-    /// Records that an admitted disk of `leader` leads the current term.
-    pub(crate) fn on_leading_disk_heard(&mut self, leader: NodeId) {
-        if self.hard.disk != DiskId::NONE
-            && let Some(peer) = self.peer_mut(leader)
-        {
-            peer.has_led = true;
-        }
-    }
-
-    /// Tells the sender of `envelope` that it was wiped, and lets a leader report that.
+    /// Tells `sender` that it was wiped, and lets a leader report that.
     #[cold]
-    pub(crate) fn refuse_wiped_disk(&mut self, envelope: &Envelope) {
-        // Two nodes that refuse each other would otherwise reply forever.
-        if matches!(envelope.message, Message::Disks(_)) {
-            return;
-        }
-
+    pub(crate) fn refuse_wiped_disk(&mut self, sender: DiskBinding) {
         let round = match &self.role {
             RoleState::Leader(leader) => Some(leader.rounds.latest()),
             _ => None,
         };
-        self.admit_non_member(envelope.from);
+        self.admit_non_member(sender.node);
         self.leave_fast_path();
-        let Some(peer) = self.peer_mut(envelope.from) else { return };
+        let Some(peer) = self.peer_mut(sender.node) else { return };
         peer.replies.queue_disks();
-        peer.is_refused = true;
-        // Make the next message of the bound disk take the slow path, which clears the flag.
-        peer.disk = DiskId::NONE;
 
         if let Some(round) = round
-            && peer.incarnation == envelope.from_incarnation
+            && peer.incarnation == sender.incarnation
         {
             peer.doubt_disk(round);
             peer.progress.supply.wiped_round = round;
@@ -80,7 +51,7 @@ impl Node {
         }
     }
 
-    /// Records the disk that has sent an accepted message in `term`.
+    /// Records the disk that has sent an accepted message or snapshot in `term`.
     pub(crate) fn on_disk_heard(&mut self, sender: DiskBinding, term: Term) {
         // The id of a new disk becomes durable with its first term, so it can still change in
         // term 0. Such a disk has no vote or entry to lose.
@@ -91,8 +62,10 @@ impl Node {
         if sender.disk != DiskId::NONE {
             self.bind(sender);
         }
-        if let Some(peer) = self.peer_mut(sender.node) {
-            peer.is_refused = false;
+        if self.hard.disk != DiskId::NONE
+            && let Some(peer) = self.peer_mut(sender.node)
+        {
+            peer.lacks_disk_id = sender.disk == DiskId::NONE;
         }
         if let Some(peer) = self.peer_mut(sender.node)
             && peer.incarnation == sender.incarnation
@@ -111,13 +84,11 @@ impl Node {
         }
 
         self.hard.change(&mut self.writes).bindings.add(binding, &self.configuration);
-        let bound = self.hard.disk_of(binding.node, binding.incarnation);
         self.leave_fast_path();
         for peer in &mut self.peers {
             peer.knows_disks = false;
             if peer.id == binding.node && peer.incarnation == binding.incarnation {
                 // The disk that was heard last may no longer be admitted.
-                peer.is_refused |= bound.is_some_and(|disk| !disk.admits(peer.disk));
                 peer.disk = DiskId::NONE;
             }
         }
@@ -129,7 +100,6 @@ impl Node {
         self.hard.change(&mut self.writes).bindings = Bindings::new();
         for peer in &mut self.peers {
             peer.disk = DiskId::NONE;
-            peer.is_refused = false;
         }
     }
 

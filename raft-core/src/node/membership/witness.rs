@@ -194,7 +194,7 @@ mod tests {
         let options = Options::default();
         let at = LogPosition::new(Term(2), LogIndex(4));
         let meta = SnapshotMeta::empty(at, voters.clone(), options.settings(), 0);
-        let boot = Boot::new(BootId(1), 1, hard, voters).with_snapshot(meta);
+        let boot = Boot::from_log::<crate::Entry>(BootId(1), 1, hard, voters, Some(meta), []);
         let mut node = Node::boot(options, boot, Instant(0)).unwrap();
 
         node.gaps.stub_appended(LogIndex(4));

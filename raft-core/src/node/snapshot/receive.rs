@@ -5,7 +5,7 @@
 //! committed locally is discarded, unless it replaces stubs or corrupt entries.
 //!
 //! A snapshot holds only committed state, so any member may send one. Unlike an `InstallMeta` message, it
-//! therefore does not show who leads. It is discarded if its sender may be a wiped disk.
+//! therefore does not show who leads. It is discarded if its sender is a wiped disk.
 
 use crate::{
     error::Rejected,
@@ -57,10 +57,13 @@ impl Node {
         &mut self,
         received: ReceivedSnapshot,
     ) -> Result<(), Rejected> {
-        let ReceivedSnapshot { stage, meta, from, term, origin } = received;
+        let ReceivedSnapshot { stage, meta, from, term, origin, from_disk } = received;
         self.check_in_service()?;
         self.check_origin(origin)?;
         if from == self.hard.node || term == Term::ZERO || term.0 > NUMBER_MAX {
+            return Err(Rejected::Malformed);
+        }
+        if from_disk.is_some_and(|disk| disk.node != from || !disk.is_complete()) {
             return Err(Rejected::Malformed);
         }
         self.check_meta(&meta, term)?;
@@ -69,15 +72,18 @@ impl Node {
             return Err(Rejected::Malformed);
         }
 
-        if term < self.hard.term {
-            self.admit_non_member(from);
-            self.queue_stale_reply(from);
+        if let Some(sender) = from_disk
+            && self.is_wiped_disk(sender)
+        {
+            self.note(Note::SnapshotJudged { index: meta.index(), taken: false });
+            self.refuse_wiped_disk(sender);
             self.snapshots.discard(stage);
             return Ok(());
         }
 
-        if self.doubts_snapshot_of(from, term) {
-            self.note(Note::SnapshotJudged { index: meta.index(), taken: false });
+        if term < self.hard.term {
+            self.admit_non_member(from);
+            self.queue_stale_reply(from);
             self.snapshots.discard(stage);
             return Ok(());
         }
@@ -90,6 +96,9 @@ impl Node {
         }
         if self.on_valid_snapshot(Some(stage), meta) != Verdict::Publish {
             self.snapshots.discard(stage);
+        }
+        if let Some(sender) = from_disk {
+            self.on_disk_heard(sender, term);
         }
         Ok(())
     }

@@ -270,6 +270,8 @@ impl Node {
             to_incarnation: peer.incarnation,
             term: self.hard.term,
             origin: self.hard.origin(),
+            // A peer without an id may run 0.2.0, which cannot read a transfer that names a disk.
+            from_disk: self.own_disk().filter(|_| !peer.lacks_disk_id),
             meta,
         })));
     }

@@ -24,6 +24,7 @@ pub use receiver::{ChunkReceiver, Partial, ReceiverInput, ReceiverOutput};
 pub use sender::{ChunkSender, SenderInput, SenderOutput};
 
 use crate::{
+    message::DiskBinding,
     snapshot::meta::SnapshotMeta,
     types::{LogPosition, NodeId, Origin, Term},
 };
@@ -41,6 +42,9 @@ pub struct StreamId {
     /// The sender's cluster, group and recovery epoch (which identifies the latest forced recovery
     /// from a lost majority). The receiving node checks them when the snapshot is complete.
     pub origin: Origin,
+    /// The sender's disk, which the receiving node also checks when the snapshot is complete.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub from_disk: Option<DiskBinding>,
 }
 
 /// A message between a [`ChunkSender`] and a [`ChunkReceiver`]. Any message may be lost,
@@ -138,6 +142,17 @@ impl ChunkMessage {
             | Self::Want { stream, .. }
             | Self::Done { stream }
             | Self::Refuse { stream, .. } => *stream,
+        }
+    }
+
+    pub(crate) const fn stream_mut(&mut self) -> &mut StreamId {
+        match self {
+            Self::Offer { stream, .. }
+            | Self::Data { stream, .. }
+            | Self::Cancel { stream }
+            | Self::Want { stream, .. }
+            | Self::Done { stream }
+            | Self::Refuse { stream, .. } => stream,
         }
     }
 }

@@ -493,8 +493,9 @@ impl ChunkReceiver {
         let stream = session.stream;
         self.done = Some(stream);
 
-        let StreamId { leader: from, term, origin, .. } = stream;
-        let received = ReceivedSnapshot { stage, meta: session.part.meta, from, term, origin };
+        let StreamId { leader: from, term, origin, from_disk, .. } = stream;
+        let meta = session.part.meta;
+        let received = ReceivedSnapshot { stage, meta, from, term, origin, from_disk };
         self.outbox.push_back(ReceiverOutput::Received(Box::new(received)));
         self.send_reply(stream, ChunkMessage::Done { stream });
     }

@@ -143,8 +143,8 @@ impl ChunkSender {
     /// that node.
     #[must_use]
     pub fn new(options: ChunkOptions, leader: NodeId, send: SendSnapshot, now: Instant) -> Self {
-        let SendSnapshot { term, origin, .. } = send;
-        let stream = StreamId { leader, term, position: send.meta.position, origin };
+        let SendSnapshot { term, origin, from_disk, .. } = send;
+        let stream = StreamId { leader, term, position: send.meta.position, origin, from_disk };
         let mut sender = Self {
             options,
             id: send.id,

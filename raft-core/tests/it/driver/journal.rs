@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use raft_core::{
     BootId, ChooseError, ClusterId, Configuration, Fork, ForkError, GroupId, HaltReason, HardState,
-    Incarnation, Input, Instant, Node, NodeId, Options, Output, Role, SnapshotMeta, SnapshotTaken,
-    StageId,
+    Incarnation, Input, Instant, Node, NodeId, Options, Origin, Output, ReceivedSnapshot, Rejected,
+    Role, SnapshotMeta, SnapshotTaken, StageId,
     chunk::SnapshotDigest,
     driver::{Batch, DriverError, Journal, JournalError, MemoryLog, SnapshotFile},
     wire::RecordError,
@@ -590,6 +590,27 @@ fn the_file_of_a_resumed_transfer_is_not_garbage() {
     journal.discard(part);
     journal.discard(part);
     assert_eq!(journal.take_garbage(), [SnapshotFile(part)]);
+}
+
+#[test]
+fn the_file_of_a_rejected_snapshot_is_garbage() {
+    let Host { mut journal, mut node, now, .. } = new_solo();
+    let stage = journal.new_stage().unwrap();
+    let members = Configuration::new([NodeId(1)]).unwrap();
+    let meta = SnapshotMeta::empty(node.last(), members, Options::default().settings(), 0);
+    let origin = Origin { cluster: ClusterId(999), ..node.origin() };
+    let received = ReceivedSnapshot {
+        stage,
+        meta,
+        from: NodeId(2),
+        term: node.term(),
+        origin,
+        from_disk: None,
+    };
+
+    let result = journal.step(&mut node, now, Input::SnapshotReceived(Box::new(received)));
+    assert_eq!(result, Err(Rejected::WrongCluster));
+    assert_eq!(journal.take_garbage(), [SnapshotFile(stage)]);
 }
 
 /// The power fails after a snapshot file is durable but before the journal refers to it. The next

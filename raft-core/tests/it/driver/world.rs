@@ -194,7 +194,7 @@ impl Host {
         assert_eq!(*log.hard_state(), self.reference.hard);
         let boot = log.clone().boot(raft_core::BootId(1), 1);
         let mut expected = self.reference.boot(1, voters);
-        expected.tamper().request_disk_id();
+        expected.tamper().omits_disk_id = false;
         assert_eq!(boot, expected);
     }
 }
@@ -294,7 +294,7 @@ impl World {
                     return Some(host.journal.answer(&request));
                 };
                 self.segment_reads += 1;
-                let answer = read.answer(&host.files.older[&read.segment()]);
+                let answer = read.answer(Some(&host.files.older[&read.segment()]));
                 let Input::EntriesRead { entries, .. } = &answer else { panic!("{answer:?}") };
                 assert_eq!(entries.first(), Some(request.first));
                 for item in entries.iter() {

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use raft_core::{
     Boot, BootId, ConfigAction, Configuration, Entry, Incarnation, Input, Instant, LogIndex,
-    LogPosition, Membership, Node, NodeId, Options, Role, SnapshotMeta, Term, TermRun, wire,
+    LogPosition, Membership, Node, NodeId, Options, Role, SnapshotMeta, Term, wire,
 };
 
 use crate::{membership::changes::*, rig::*};
@@ -231,10 +231,9 @@ fn terms_below_the_snapshot_do_not_count_towards_the_limit() {
     hard.term = Term(9);
     let at = LogPosition::new(Term(8), LogIndex(8));
     let meta = SnapshotMeta::empty(at, voters.clone(), options.settings(), 0);
-    let terms: Vec<_> = (1..=9).map(|n| TermRun { first: LogIndex(n), term: Term(n) }).collect();
+    let log = (1..=9).map(|n| (LogPosition::new(Term(n), LogIndex(n)), Entry::default()));
 
-    let boot = Boot::new(BootId(1), 1, hard, voters).with_snapshot(meta);
-    let boot = boot.with_log(terms, LogIndex(9), 0).with_applied(LogIndex(8));
+    let boot = Boot::from_log(BootId(1), 1, hard, voters, Some(meta), log);
     let node = Node::boot(options, boot, Instant(0)).unwrap();
     assert_eq!(node.last(), LogPosition::new(Term(9), LogIndex(9)));
     assert_eq!(node.log_base(), at);

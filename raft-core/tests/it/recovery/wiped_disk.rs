@@ -1,9 +1,11 @@
 //! Tests of a wiped disk that keeps its incarnation, in groups whose disks have ids.
 
 use raft_core::{
-    BootState, Bootstrap, ConfigAction, Configuration, DisableReason, DiskId, Envelope, Fork,
-    GroupId, HardState, Incarnation, Input, Lifecycle, LogIndex, Message, NodeId, Options,
-    RecoveryPlan, Role, SnapshotMeta, Term, fork, inspect,
+    AppendReply, AppendResult, Boot, BootId, Bootstrap, ConfigAction, Configuration, DisableReason,
+    DiskId, Envelope, Fork, GroupId, HardState, Incarnation, Input, Instant, Lifecycle, LogIndex,
+    Message, Node, NodeId, Options, Output, RecoveryPlan, Role, SendSnapshot,
+    chunk::{ChunkMessage, ChunkOptions, ChunkSender, SenderOutput},
+    fork, inspect,
 };
 
 use crate::{
@@ -14,7 +16,7 @@ use crate::{
 /// Boots node `id` so that its disk gets an id.
 fn start(rig: &mut Rig, id: u64) {
     rig.advance_clock(1);
-    rig.restart_with(id, BootState::request_disk_id).unwrap();
+    rig.restart_with(id, |boot| boot.omits_disk_id = false).unwrap();
 }
 
 /// Cuts the power of node `id`, and boots it from what its disk has encoded.
@@ -367,50 +369,111 @@ fn a_fork_forgets_all_disks() {
     assert_eq!(hard.disk_of(NodeId(1), hard_state(1).incarnation), None);
 }
 
-/// Returns whether n3 takes a snapshot beyond its log that `from` has sent in `term`.
-fn takes_snapshot(rig: &mut Rig, from: u64, term: u64) -> bool {
-    let settings = Options::default().settings();
-    let meta = SnapshotMeta::empty(at(term, 50), rig.voters.clone(), settings, 0);
-    rig.stage(3, Image::without_data(meta), from, term).unwrap();
-    assert!(rig.at(3).disk.stages.is_empty(), "the stage is published or discarded");
-    rig.node(3).last().index == LogIndex(50)
+#[test]
+fn disks_with_the_same_boot_get_different_ids() {
+    let first_id_at = |now: u64| {
+        let boot =
+            Boot::new(BootId(1), 42, hard_state(1), Configuration::new([NodeId(1)]).unwrap());
+        let mut node = Node::boot(Options::default(), boot, Instant(0)).unwrap();
+        node.step(Instant(now), Input::Tick).unwrap();
+        let stored = std::iter::from_fn(|| node.poll()).find_map(|output| match output {
+            Output::Persist(write) => write.hard_state().map(|hard| hard.disk),
+            _ => None,
+        });
+        stored.unwrap()
+    };
+    assert_ne!(first_id_at(SECOND), first_id_at(SECOND + 1));
+}
+
+/// Returns options under which a leader keeps no entries for a peer that lags.
+fn compacting() -> Options {
+    let mut options = basic_options();
+    options.snapshot_keep_entries = 0;
+    options.retained_entries_max = 1;
+    options
+}
+
+/// Lets the leader n1 commit and compact entries with the `reachable` nodes only, and holds back its
+/// snapshots.
+fn compact_among(rig: &mut Rig, reachable: &[u64]) {
+    rig.slow_parcels = true;
+    for _ in 0..4 {
+        rig.propose(1, "x");
+        rig.deliver_among(reachable);
+        rig.lose_all();
+    }
+    rig.step(1, Input::TakeSnapshot).unwrap();
+    rig.step(1, Input::Compact(LogIndex(rig.commit(1)))).unwrap();
+}
+
+/// Returns the request of n1 to send its snapshot to `to`.
+fn offer_to(rig: &mut Rig, to: u64) -> SendSnapshot {
+    rig.at(1).sends.iter().rfind(|send| send.to.0 == to).expect("a snapshot is sent").clone()
+}
+
+/// Returns the first message of a chunked transfer, as its receiver decodes it, and its format.
+fn on_the_wire(send: SendSnapshot) -> (ChunkMessage, u8) {
+    let mut sender = ChunkSender::new(ChunkOptions::default(), NodeId(1), send, Instant(0));
+    let Some(SenderOutput::Send(offer)) = sender.poll() else { panic!("no offer") };
+    let record = offer.encode();
+    (ChunkMessage::decode(record.clone()).unwrap(), record[1])
 }
 
 #[test]
-fn a_snapshot_alone_neither_raises_the_term_nor_replaces_the_log() {
-    let mut rig = group();
-    assert!(!takes_snapshot(&mut rig, 2, 2));
-    assert_eq!(rig.node(3).term(), Term(1));
+fn a_snapshot_of_a_wiped_leader_does_not_pass_for_one_of_its_old_disk() {
+    // n4 and n5 start only after n1 was wiped, so the empty disk can win the same term again.
+    let mut rig = Rig::with(5, compacting());
+    (1..=5).for_each(|id| start(&mut rig, id));
+    rig.elect_among(1, &[1, 2, 3]);
+    rig.lose_all();
+    let last = rig.node(3).last();
 
-    // A wiped disk can win the same term again.
-    restart(&mut rig, 3);
-    assert!(!takes_snapshot(&mut rig, 1, 1) && !takes_snapshot(&mut rig, 2, 1));
+    wipe(&mut rig, 1, false);
+    rig.elect_among(1, &[1, 4, 5]);
+    assert_eq!(rig.node(1).term(), rig.node(3).term());
+    compact_among(&mut rig, &[1, 4, 5]);
 
-    rig.run(SECOND);
-    assert!(takes_snapshot(&mut rig, 1, 1));
+    // A late reply to the old disk requests the snapshot, which is all that n3 gets from the new one.
+    let reply = AppendReply { result: AppendResult::NeedSnapshot, ..AppendReply::default() };
+    let need = envelope(3, 1, 1, Message::AppendReply(reply));
+    rig.receive(Envelope { from_disk: rig.servers[2].disk.hard.disk, ..need }).unwrap();
+    rig.tick(1);
+    rig.lose_all();
+    let send = offer_to(&mut rig, 3);
+    assert_eq!(on_the_wire(send.clone()).0.stream().from_disk, send.from_disk);
+
+    rig.deliver_parcels();
+    assert_eq!((rig.node(3).last(), rig.node(3).snapshot()), (last, None));
+    assert!(rig.at(3).disk.stages.is_empty());
+    rig.deliver(is_disks);
+    assert!(is_quarantined(&rig, 1));
 }
 
 #[test]
-fn a_snapshot_is_discarded_after_a_message_of_a_wiped_disk() {
-    for from in [1, 2] {
-        let mut rig = group();
-        let heartbeat = envelope(from, 3, 1, append((0, 0), &[], 0, 1));
-        rig.receive(Envelope { from_disk: DiskId(77), ..heartbeat }).unwrap();
-        assert!(!takes_snapshot(&mut rig, from, 1));
-
+fn a_snapshot_names_its_disk_only_to_a_peer_that_can_read_it() {
+    for (has_id, format) in [(true, 2), (false, 1)] {
+        // Without an id, n3 responds like a node of 0.2.0.
+        let mut rig = Rig::with(3, compacting());
+        (1..=3).filter(|id| *id != 3 || has_id).for_each(|id| start(&mut rig, id));
+        rig.elect(1);
+        compact_among(&mut rig, &[1, 2]);
         rig.run(SECOND);
-        assert!(takes_snapshot(&mut rig, 1, 1));
+        assert_eq!(on_the_wire(offer_to(&mut rig, 3)).1, format);
+
+        rig.deliver_parcels();
+        assert!(rig.node(3).snapshot().is_some());
     }
 }
 
 #[test]
-fn a_snapshot_may_come_from_a_follower_or_outlast_the_election_timeout() {
-    assert!(takes_snapshot(&mut group(), 2, 1));
+fn a_node_takes_a_snapshot_of_the_bound_disk_right_after_a_restart() {
+    let mut rig = group_with(3, compacting());
+    compact_among(&mut rig, &[1, 2]);
+    rig.run(SECOND);
 
-    let mut rig = group();
-    rig.expire(3);
-    assert!(!takes_snapshot(&mut rig, 2, 1));
-    assert!(takes_snapshot(&mut rig, 1, 1));
+    restart(&mut rig, 3);
+    rig.deliver_parcels();
+    assert!(rig.node(3).snapshot().is_some());
 }
 
 #[test]

@@ -167,7 +167,8 @@ fn a_group_can_be_bootstrapped_with_an_initial_state() {
 
     let mut hard = hard_state(1);
     hard.term = Term(1);
-    let boot = Boot::blank(BootId(1), 1, hard).with_snapshot(meta);
+    let boot =
+        Boot::from_log::<Entry>(BootId(1), 1, hard, Configuration::default(), Some(meta), []);
     let replica =
         Replica::boot(Options::default(), boot, Serde(Stack::default()), Some(data), Instant(0));
     assert_eq!(replica.unwrap().machine().0.0, ["first"]);

@@ -236,8 +236,14 @@ fn an_invalid_snapshot_is_rejected_and_changes_nothing() {
     for (at, (change, why)) in cases.into_iter().enumerate() {
         let meta = image(4, 6).meta;
         let origin = rig.node(3).origin();
-        let mut received =
-            ReceivedSnapshot { stage: StageId(1), meta, from: NodeId(1), term: Term(5), origin };
+        let mut received = ReceivedSnapshot {
+            stage: StageId(1),
+            meta,
+            from: NodeId(1),
+            term: Term(5),
+            origin,
+            from_disk: None,
+        };
         change(&mut received);
         assert_eq!(rig.step(3, Input::SnapshotReceived(Box::new(received))), Err(why), "case {at}");
     }
@@ -246,7 +252,14 @@ fn an_invalid_snapshot_is_rejected_and_changes_nothing() {
         let meta = image(4, 6).meta;
         let term = Term(term);
         let origin = rig.node(3).origin();
-        let received = ReceivedSnapshot { stage: StageId(1), meta, from: NodeId(1), term, origin };
+        let received = ReceivedSnapshot {
+            stage: StageId(1),
+            meta,
+            from: NodeId(1),
+            term,
+            origin,
+            from_disk: None,
+        };
         let refused = rig.step(3, Input::SnapshotReceived(Box::new(received)));
         assert_eq!(refused, Err(Rejected::Malformed));
     }
@@ -465,6 +478,7 @@ fn the_second_of_two_snapshots_between_polls_is_discarded() {
             from: NodeId(1),
             term: Term(5),
             origin: rig.node(3).origin(),
+            from_disk: None,
         };
         rig.step_only(3, Input::SnapshotReceived(Box::new(received))).unwrap();
     }

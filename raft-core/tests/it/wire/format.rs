@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use raft_core::{
-    AppendEntries, ClusterId, Configuration, DiskId, Entries, Entry, EntryKind, Envelope, GroupId,
-    HardState, Incarnation, LogIndex, LogPosition, Message, NodeId, Origin, RecoveryEpoch,
-    RequestVote, Run, SnapshotMeta, Term,
+    AppendEntries, ClusterId, Configuration, DiskBinding, DiskId, Entries, Entry, EntryKind,
+    Envelope, GroupId, HardState, Incarnation, LogIndex, LogPosition, Message, NodeId, Origin,
+    RecoveryEpoch, RequestVote, Run, SnapshotMeta, Term,
     chunk::{ChunkMessage, ChunkRefusal, StreamId},
     wire::{
         self, CursorError, DecodeError, EncodeError, FrameError, Limits, NotInVersion, Peers,
@@ -636,13 +636,14 @@ fn entries_are_compared_by_content_and_not_by_runs() {
 }
 
 /// Returns one message of each type that a chunked snapshot transfer uses.
-fn every_chunk_message() -> Vec<ChunkMessage> {
+fn every_chunk_message(from_disk: Option<DiskBinding>) -> Vec<ChunkMessage> {
     let epoch = RecoveryEpoch { number: 1, plan_id: 300 };
     let stream = StreamId {
         leader: NodeId(2),
         term: Term(9),
         position: LogPosition::new(Term(7), LogIndex(40)),
         origin: Origin { cluster: ClusterId(7), group: GroupId(1), epoch },
+        from_disk,
     };
     let why = [
         ChunkRefusal::Overloaded,
@@ -666,8 +667,11 @@ fn every_chunk_message() -> Vec<ChunkMessage> {
 
 #[test]
 fn every_chunk_message_round_trips_and_is_rejected_if_corrupt() {
-    for message in every_chunk_message() {
+    let disk = DiskBinding { node: NodeId(2), incarnation: Incarnation(3), disk: DiskId(77) };
+    for message in [None, Some(disk)].into_iter().flat_map(every_chunk_message) {
         let good = message.encode();
+        // Release 0.2.0 reads only format 1.
+        assert_eq!(good[1], if message.stream().from_disk.is_some() { 2 } else { 1 });
         assert_eq!(ChunkMessage::decode(good.clone()), Ok(message));
         for at in 0..good.len() {
             let mut bytes = good.to_vec();

@@ -278,7 +278,8 @@ type Chunk = (String, ChunkMessage, Vec<(&'static str, Vec<u8>)>);
 fn chunk_messages() -> Vec<Chunk> {
     let epoch = RecoveryEpoch { number: 1, plan_id: 300 };
     let origin = Origin { cluster: ClusterId(7), group: GroupId(1), epoch };
-    let stream = StreamId { leader: NodeId(2), term: Term(9), position: at(7, 41), origin };
+    let stream =
+        StreamId { leader: NodeId(2), term: Term(9), position: at(7, 41), origin, from_disk: None };
     let meta = Box::new(meta());
     let bytes = Bytes::from_static(b"a piece of a snapshot");
     let record = meta.encode();
@@ -515,6 +516,19 @@ fn record_files() -> Vec<(String, String)> {
         let text = explain_record(&title, &message.encode(), &parts);
         files.push((format!("chunk_{}.hex", snake_case(&name)), text));
     }
+
+    let disk =
+        DiskBinding { node: NodeId(2), incarnation: Incarnation(3), disk: DiskId(0xe4e3_e2e1) };
+    let stream = StreamId { from_disk: Some(disk), ..chunk_messages()[0].1.stream() };
+    let parts = [
+        ("ChunkMessage: which kind", vec![4]),
+        ("StreamId: leader, term, position", vec![2, 9, 7, 41]),
+        ("StreamId.origin: cluster, group, epoch", vec![7, 1, 1, 0xac, 0x02]),
+        ("StreamId.from_disk: flag, node, incarnation, id", vec![1, 2, 3, 0xe1, 0xe2, 0xe3, 0xe4]),
+    ];
+    let record = ChunkMessage::Done { stream }.encode();
+    let text = explain_record("ChunkMessage::Done with a disk, format 2", &record, &parts);
+    files.push(("chunk_disk_id.hex".to_owned(), text));
 
     for (name, record, parts) in journal_records() {
         let title = format!("{}, format 1", parts[0].0.split_once('.').unwrap().0);

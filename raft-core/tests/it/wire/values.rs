@@ -4,9 +4,10 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use raft_core::{
-    Bootstrap, ConfigAction, ConfigChange, ConfigExpect, Configuration, Incarnation, Input,
-    Inspection, Instant, LogIndex, NodeId, Options, Output, ReceivedSnapshot, RecoveryPlan,
-    SendSnapshot, StageId, Term, driver::Journal, wire::RecordError,
+    Bootstrap, ConfigAction, ConfigChange, ConfigExpect, Configuration, DiskBinding, DiskId,
+    Incarnation, Input, Inspection, Instant, LogIndex, NodeId, Options, Output, ReceivedSnapshot,
+    RecoveryPlan, SendSnapshot, StageId, Term, chunk::SnapshotDigest, driver::Journal,
+    wire::RecordError,
 };
 
 use crate::{driver::host::Host, messages::at, rig::hard_state};
@@ -40,17 +41,27 @@ fn a_snapshot_offer_and_its_report_survive_encoding() {
     host.node.take_snapshot(host.now).unwrap();
     let Some(Output::TakeSnapshot { id, meta }) = host.node.poll() else { panic!("no request") };
     let origin = host.node.origin();
-    let offer = SendSnapshot {
+    let mut offer = SendSnapshot {
         id,
         to: NodeId(2),
         to_incarnation: Incarnation(3),
         term: Term(4),
         origin,
+        from_disk: Some(DiskBinding {
+            node: NodeId(5),
+            incarnation: Incarnation(7),
+            disk: DiskId(8),
+        }),
         meta: *meta,
     };
 
     check(&offer, offer.encode(), SendSnapshot::decode);
     assert_eq!(ReceivedSnapshot::decode(offer.encode()), Err(RecordError::Tag { found: b'o' }));
+
+    let data = Bytes::from("state");
+    (offer.meta.digest, offer.meta.size_bytes) = (SnapshotDigest::of(&data), data.len() as u64);
+    check(&(offer.clone(), data.clone()), offer.encode_with(&data), SendSnapshot::decode_with);
+
     let received = offer.received(NodeId(5), StageId(6));
     check(&received, received.encode(), ReceivedSnapshot::decode);
 }

@@ -162,6 +162,7 @@ impl World {
                     from: NodeId(1 + source.below(4) as u64),
                     term: sent.map_or_else(|| server.node.term(), |send| send.term),
                     origin: sent.map_or_else(|| server.node.origin(), |send| send.origin),
+                    from_disk: sent.and_then(|send| send.from_disk),
                 };
 
                 if source.rarely(4) {

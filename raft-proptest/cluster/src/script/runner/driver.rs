@@ -154,7 +154,8 @@ impl World {
     ) -> Result<(), String> {
         let stage = self.cluster.next_stage();
         let origin = self.node(id)?.origin();
-        let received = ReceivedSnapshot { stage, meta: meta.clone(), from, term, origin };
+        let received =
+            ReceivedSnapshot { stage, meta: meta.clone(), from, term, origin, from_disk: None };
         self.step(id, Input::SnapshotReceived(Box::new(received)))
     }
 }

@@ -21,8 +21,8 @@ use ::core::fmt;
 
 use bytes::Bytes;
 use raft_core::{
-    Incarnation, LogIndex, LogPosition, NodeId, Origin, PeerStatus, RecoveryPlan, Role, SnapshotId,
-    SnapshotMeta, Term,
+    DiskBinding, Incarnation, LogIndex, LogPosition, NodeId, Origin, PeerStatus, RecoveryPlan,
+    Role, SnapshotId, SnapshotMeta, Term,
 };
 
 use crate::{
@@ -117,6 +117,14 @@ pub struct Start<'a> {
 /// intact.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BootRefused(pub String);
+
+impl fmt::Display for BootRefused {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for BootRefused {}
 
 /// An event that the simulator passes to a process.
 #[derive(Clone, Debug)]
@@ -214,6 +222,8 @@ pub enum Input<P: Process> {
         /// The sender's cluster, group and recovery epoch, which the receiver checks against its
         /// own.
         origin: Origin,
+        /// The sender's disk, if it has an id that the receiver can check.
+        from_disk: Option<DiskBinding>,
     },
 }
 
@@ -360,6 +370,8 @@ pub enum Effect<P: Process> {
         /// The sender's cluster, group and recovery epoch, which the receiver checks against its
         /// own.
         origin: Origin,
+        /// The sender's disk, if it has an id that the receiver can check.
+        from_disk: Option<DiskBinding>,
         /// The metadata of the snapshot to send.
         meta: Box<SnapshotMeta>,
     },

@@ -6,7 +6,7 @@
 //! Thesis §5.1.
 
 use raft_core::{
-    Incarnation, Instant, NodeId, Origin, ReceivedSnapshot, SendFailure, SendSnapshot, Term,
+    Incarnation, Instant, NodeId, ReceivedSnapshot, SendFailure, SendSnapshot,
     chunk::{
         ChunkMessage, ChunkOptions, ChunkSender, ReceiverOutput, SenderOutput, SnapshotDigest,
     },
@@ -22,7 +22,10 @@ use crate::{
         disk::{PartialSnapshot, latency},
         event::{Flight, LATEST_MESSAGE},
         faults::network::MessageKey,
-        node::transfers::{ChunkWrite, TransferEvent, TransferOutput, Transfers},
+        node::{
+            snapshots::Provenance,
+            transfers::{ChunkWrite, TransferEvent, TransferOutput, Transfers},
+        },
         queue::Class,
     },
 };
@@ -83,8 +86,7 @@ impl World<'_> {
         n: usize,
         id: u64,
         to: NodeId,
-        term: Term,
-        origin: Origin,
+        Provenance { term, origin, from_disk }: Provenance,
         snapshot: &Snapshot,
     ) -> bool {
         let snapshot_id =
@@ -101,6 +103,7 @@ impl World<'_> {
             to_incarnation: Incarnation::default(),
             term,
             origin,
+            from_disk,
             meta: snapshot.meta.clone(),
         };
         self.known_snapshots.on_sent(snapshot);
@@ -323,7 +326,7 @@ impl World<'_> {
     /// Checks a completely received and durable snapshot against the one that was sent, and reports
     /// it to node `n`.
     fn on_transfer_complete(&mut self, n: usize, received: ReceivedSnapshot) {
-        let ReceivedSnapshot { stage, meta, from, term, origin } = received;
+        let ReceivedSnapshot { stage, meta, from, term, origin, from_disk } = received;
         let host = &mut self.hosts[n];
         let node = host.id;
         let part = host.disk.part.take().filter(|part| part.stage == stage);
@@ -342,8 +345,14 @@ impl World<'_> {
         }
 
         self.hosts[n].disk.staged.push((stage.0, snapshot));
-        let input =
-            Input::SnapshotReceived { stage: stage.0, meta: Box::new(meta), from, term, origin };
+        let input = Input::SnapshotReceived {
+            stage: stage.0,
+            meta: Box::new(meta),
+            from,
+            term,
+            origin,
+            from_disk,
+        };
         let rejected = self.step(n, input, None);
         if rejected {
             self.discard_stage(n, stage.0);

@@ -7,6 +7,7 @@ use super::{
     driver::HaltReason,
     host::{ApplyWork, ClientRequest},
     log_bytes::note_snapshot_requested,
+    snapshots::Provenance,
 };
 use crate::{
     oracle::{Fact, Observation, RequestKind, coverage::Point},
@@ -48,8 +49,8 @@ impl World<'_> {
                 self.watch.see(Observation::InstallHanded { node, index: meta.index() });
                 self.enqueue(n, ApplyWork::Install(meta));
             }
-            Effect::SendSnapshot { id, to, term, origin, meta } => {
-                self.send_snapshot(n, id, to, term, origin, &meta);
+            Effect::SendSnapshot { id, to, term, origin, from_disk, meta } => {
+                self.send_snapshot(n, id, to, Provenance { term, origin, from_disk }, &meta);
             }
             Effect::DiscardSnapshot { stage } => self.discard_stage(n, stage),
             Effect::CompactTo(index) => self.compact(n, index),

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use raft_core::{LogIndex, NodeId, Origin, SnapshotMeta, Term};
+use raft_core::{DiskBinding, LogIndex, NodeId, Origin, SnapshotMeta, Term};
 
 use crate::{
     oracle::{Fact, Observation},
@@ -32,6 +32,14 @@ const CHOOSE_REFUSE: u64 = 0x22;
 /// message.
 const SLOWDOWN: u64 = 4;
 
+/// The facts about a snapshot's sender that the receiving node checks.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Provenance {
+    pub(crate) term: Term,
+    pub(crate) origin: Origin,
+    pub(crate) from_disk: Option<DiskBinding>,
+}
+
 /// A snapshot in flight to a peer.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotTransfer {
@@ -42,9 +50,7 @@ pub(crate) struct SnapshotTransfer {
     pub(crate) to: u8,
     /// The request that this attempt belongs to.
     pub(crate) id: u64,
-    /// The sender's term.
-    pub(crate) term: Term,
-    pub(crate) origin: Origin,
+    pub(crate) provenance: Provenance,
     /// Whether this is a duplicate injected by the network.
     pub(crate) copy: bool,
     pub(crate) snapshot: Snapshot,
@@ -129,8 +135,7 @@ impl World<'_> {
         n: usize,
         id: u64,
         to: NodeId,
-        term: Term,
-        origin: Origin,
+        provenance: Provenance,
         meta: &SnapshotMeta,
     ) {
         self.report(n, Fact::TransferRequested { id, to, index: meta.index() });
@@ -149,14 +154,13 @@ impl World<'_> {
         };
 
         let boot = host.boot;
-        if !self.send_in_chunks(n, id, to, term, origin, &snapshot) {
+        if !self.send_in_chunks(n, id, to, provenance, &snapshot) {
             self.send_whole(SnapshotTransfer {
                 from: n as u8,
                 boot,
                 to: target,
                 id,
-                term,
-                origin,
+                provenance,
                 copy: false,
                 snapshot,
             });
@@ -171,7 +175,7 @@ impl World<'_> {
 
     /// Sends a snapshot as one large message, which is subject to network faults.
     fn send_whole(&mut self, transfer: SnapshotTransfer) {
-        let SnapshotTransfer { to: target, id, term, .. } = transfer;
+        let SnapshotTransfer { to: target, id, provenance: Provenance { term, .. }, .. } = transfer;
         let n = usize::from(transfer.from);
         let from = self.hosts[n].id.0;
         let to = self.hosts[usize::from(target)].id.0;
@@ -247,7 +251,8 @@ impl World<'_> {
             return false;
         }
 
-        let SnapshotTransfer { from, boot, id, term, origin, copy, snapshot, .. } = *transfer;
+        let SnapshotTransfer { from, boot, id, provenance, copy, snapshot, .. } = *transfer;
+        let Provenance { term, origin, from_disk } = provenance;
         let source = usize::from(from);
         let sender = self.hosts[source].id;
         if self.hosts[n].process.is_none() || self.net.links().is_cut(source, n) {
@@ -277,7 +282,8 @@ impl World<'_> {
 
         let meta = Box::new(snapshot.meta.clone());
         let stage = self.hosts[n].disk.stage(snapshot);
-        let received = Input::SnapshotReceived { stage, meta, from: sender, term, origin };
+        let received =
+            Input::SnapshotReceived { stage, meta, from: sender, term, origin, from_disk };
         let rejected = self.step(n, received, None);
         if rejected {
             self.discard_stage(n, stage);

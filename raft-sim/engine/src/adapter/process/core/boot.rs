@@ -5,16 +5,13 @@
 //! presents that form as a driver would present its store. In mixed-version runs, the records are
 //! also encoded and decoded on the way.
 
-use raft_core::{
-    Boot, BootId, ClusterId, Configuration, EntryKind, GroupId, HardState, Incarnation, LogIndex,
-    LogPosition, TermRun,
-};
+use raft_core::{Boot, BootId, ClusterId, Configuration, GroupId, HardState, Incarnation};
 
 use super::{
     convert::content_of,
     letter::{round_trip_entry, round_trip_hard_state, round_trip_snapshot_meta},
 };
-use crate::process::{BootRefused, DiskImage, Start};
+use crate::process::{BootRefused, Start};
 
 /// Builds the boot state of a node from its simulated disk.
 ///
@@ -29,35 +26,24 @@ pub(super) fn boot_of(start: &Start<'_>) -> Result<Boot, BootRefused> {
         hard = round_trip_hard_state(&hard).map_err(BootRefused)?;
     }
 
-    let mut boot = Boot::new(BootId(start.boot), start.seed, hard, configuration);
-    if let Some(snapshot) = &image.snapshot {
-        let meta = if is_encoded {
-            round_trip_snapshot_meta(&snapshot.meta).map_err(BootRefused)?
-        } else {
-            snapshot.meta.clone()
-        };
-        boot = boot.with_snapshot(meta);
-    }
-    boot.tamper().first = image.first();
+    let snapshot = match &image.snapshot {
+        Some(stored) if is_encoded => {
+            Some(round_trip_snapshot_meta(&stored.meta).map_err(BootRefused)?)
+        }
+        stored => stored.as_ref().map(|stored| stored.meta.clone()),
+    };
+    let log = image.entries.iter().map(|entry| (entry.position, content_of(entry.clone())));
+    let mut boot =
+        Boot::from_log(BootId(start.boot), start.seed, hard, configuration, snapshot, log);
 
-    let mut marks = marks_of(image);
+    let state = boot.tamper();
+    // Unlike a scan, the simulated disk knows where an empty log starts.
+    (state.first, state.last) = (image.first(), image.last());
     if is_encoded {
-        let stored = marks.iter().map(|(position, entry)| round_trip_entry(*position, entry));
-        marks = stored.collect::<Result<_, _>>().map_err(BootRefused)?;
+        for mark in &mut state.marks {
+            *mark = round_trip_entry(mark.0, &mark.1).map_err(BootRefused)?;
+        }
     }
-
-    let last_entry = image.entries.last();
-    let last_stub = image.entries.iter().rev().find(|entry| EntryKind(entry.kind).is_stub());
-    let snapshot_stamp = image.snapshot.as_ref().map_or(0, |snapshot| snapshot.meta.stamp);
-    let last_stamp = last_entry.map_or(snapshot_stamp, |entry| entry.stamp);
-    let mut boot = boot
-        .with_log(term_runs(image), image.last(), last_stamp)
-        .with_marks(marks)
-        .with_stubs(last_stub.map_or(LogIndex::ZERO, |entry| entry.position.index));
-
-    // If the log is empty, keep the snapshot's value for the last label (the number that a proposer
-    // attaches to an entry).
-    boot.tamper().last_label = last_entry.map(|entry| entry.label).or(boot.last_label);
     Ok(boot)
 }
 
@@ -91,25 +77,4 @@ fn hard_state_of(start: &Start<'_>) -> HardState {
     hard.joined = stored.joined;
     hard.mark = stored.mark;
     hard
-}
-
-fn term_runs(image: &DiskImage) -> Vec<TermRun> {
-    let mut terms: Vec<TermRun> = Vec::new();
-    for entry in &image.entries {
-        let LogPosition { term, index } = entry.position;
-        if terms.last().is_none_or(|run| run.term != term) {
-            terms.push(TermRun { first: index, term });
-        }
-    }
-    terms
-}
-
-/// Returns the entries that a node interprets itself: the marks after the snapshot, and all skips.
-fn marks_of(image: &DiskImage) -> Vec<(LogPosition, raft_core::Entry)> {
-    let covered = image.snapshot.as_ref().map_or(LogIndex::ZERO, |snapshot| snapshot.index());
-    let marks = image.entries.iter().filter(|entry| {
-        let kind = EntryKind(entry.kind);
-        (entry.position.index > covered && kind.is_mark()) || kind == EntryKind::SKIP
-    });
-    marks.map(|entry| (entry.position, content_of(entry.clone()))).collect()
 }

@@ -161,6 +161,7 @@ impl Core {
                     to: send.to,
                     term: send.term,
                     origin: send.origin,
+                    from_disk: send.from_disk,
                     meta: Box::new(send.meta),
                 }
             }
@@ -230,9 +231,15 @@ impl Core {
                 id: self.take_snapshot_id(id)?,
                 failure: if overloaded { SendFailure::Overloaded } else { SendFailure::Failed },
             },
-            Input::SnapshotReceived { stage, meta, from, term, origin } => {
-                let received =
-                    ReceivedSnapshot { stage: StageId(stage), meta: *meta, from, term, origin };
+            Input::SnapshotReceived { stage, meta, from, term, origin, from_disk } => {
+                let received = ReceivedSnapshot {
+                    stage: StageId(stage),
+                    meta: *meta,
+                    from,
+                    term,
+                    origin,
+                    from_disk,
+                };
                 CoreInput::SnapshotReceived(Box::new(received))
             }
             Input::Operate(operation) => {

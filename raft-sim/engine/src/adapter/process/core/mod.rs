@@ -271,9 +271,7 @@ fn apply_overrides(mut boot: Boot, overrides: &Told<'_>) -> Result<Boot, BootRef
         (stored.disabled, stored.joined, stored.mark) = (own.disabled, own.joined, own.mark);
         boot.tamper().hard_state = stored;
     }
-    if overrides.has_disk_ids {
-        boot.tamper().request_disk_id();
-    }
+    boot.tamper().omits_disk_id = !overrides.has_disk_ids;
     Ok(boot)
 }
 

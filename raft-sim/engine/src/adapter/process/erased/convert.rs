@@ -64,8 +64,8 @@ pub(super) fn input_of<P: Process>(input: Input<Erased>, acks: &mut Acks<P>) -> 
         Input::SnapshotSendFailed { id, overloaded } => {
             Input::SnapshotSendFailed { id, overloaded }
         }
-        Input::SnapshotReceived { stage, meta, from, term, origin } => {
-            Input::SnapshotReceived { stage, meta, from, term, origin }
+        Input::SnapshotReceived { stage, meta, from, term, origin, from_disk } => {
+            Input::SnapshotReceived { stage, meta, from, term, origin, from_disk }
         }
     })
 }
@@ -91,8 +91,8 @@ pub(super) fn effect_of<P: Process>(effect: Effect<P>, acks: &mut Acks<P>) -> Ef
         }
         Effect::RoleChanged { role, term } => Effect::RoleChanged { role, term },
         Effect::TakeSnapshot { id, meta } => Effect::TakeSnapshot { id, meta },
-        Effect::SendSnapshot { id, to, term, origin, meta } => {
-            Effect::SendSnapshot { id, to, term, origin, meta }
+        Effect::SendSnapshot { id, to, term, origin, from_disk, meta } => {
+            Effect::SendSnapshot { id, to, term, origin, from_disk, meta }
         }
         Effect::InstallSnapshot { meta } => Effect::InstallSnapshot { meta },
         Effect::DiscardSnapshot { stage } => Effect::DiscardSnapshot { stage },
