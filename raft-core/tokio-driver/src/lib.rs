@@ -3,6 +3,7 @@
 //! [`run`] is the driver. It reaches the clock, the network and the disk only through [`Io`], so the
 //! same code runs on [`TokioIo`] and, in its test, under the simulator.
 
+mod clients;
 mod driver;
 mod io;
 mod machine;
