@@ -47,8 +47,6 @@ pub(crate) fn options(bound: u64) -> Options {
     // Disable snapshots. The other libraries take none either, and none would be due within the
     // retained log.
     options.snapshot_entries = 0;
-    // As in the runtime, so the members exchange no disk ids.
-    options.unique_incarnations = true;
     options
 }
 
