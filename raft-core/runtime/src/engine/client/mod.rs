@@ -211,6 +211,7 @@ impl Client {
     }
 
     pub(super) fn on_local_greeting(&mut self, greeting: &Greeting) {
+        self.needs_turn = true;
         self.links.adopt(greeting);
     }
 

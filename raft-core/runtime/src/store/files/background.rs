@@ -173,6 +173,7 @@ impl Shared {
 
         if self.reuse_file(spare.number).and_then(|()| self.fill(spare.number)).is_err() {
             // The log creates the segment when it needs it, and reports a broken disk.
+            self.remove_obsolete(0)?;
             return self.series.remove(spare.number);
         }
         *slot = Some(Spare { is_ready: true, ..spare });
@@ -184,7 +185,7 @@ impl Shared {
     fn reuse_file(&self, number: u64) -> Result<(), StoreError> {
         let mut obsolete = locked(&self.obsolete);
         if let Some(&oldest) = obsolete.first() {
-            self.series.renumber(oldest, number).or_else(|_| self.series.remove(oldest))?;
+            self.series.renumber(oldest, number)?;
             obsolete.remove(0);
         }
         Ok(())
