@@ -1,4 +1,4 @@
-//! An in-memory directory that simulates power failures.
+//! An in-memory directory that simulates power failures, on the simulator's file system.
 
 #[cfg(feature = "runtime")]
 mod fs;
@@ -6,17 +6,14 @@ mod fs;
 mod real;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
     io::{Error, ErrorKind, Result},
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use proptest::prelude::*;
-use raft_sim::embed::fs::Mount;
+use raft_sim::embed::fs::{Disk as SimulatedDisk, Mount};
 use tempfile::TempDir;
-
-const SECTOR: usize = 512;
 
 /// The argument of [`Disk::crash`] that discards all unsynced changes.
 pub(super) const LOSE_UNSYNCED: u64 = 0;
@@ -45,20 +42,13 @@ pub(super) const KEEP_UNSYNCED: u64 = 1;
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
     directory: Arc<Mutex<Directory>>,
-    /// The simulator's directory, which holds the files in a test of a driver.
-    simulated: Option<Mount>,
+    /// The directory of a simulated process, which holds the files in a test of a driver.
+    of_process: Option<Mount>,
 }
 
-/// The entries of a directory: each name with its index in [`Directory::files`].
-type Names = BTreeMap<String, usize>;
-
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Directory {
-    files: Vec<File>,
-    names: Names,
-    /// The directory's entries at the last directory sync, followed by its entries after each later
-    /// change.
-    history: Vec<Names>,
+    files: SimulatedDisk,
     /// The number of operations that will still succeed, if a power failure is scheduled.
     operations_left: Option<u32>,
     has_lost_power: bool,
@@ -68,90 +58,16 @@ struct Directory {
     has_failed_sync: bool,
 }
 
-#[derive(Clone, Debug, Default)]
-struct File {
-    contents: Vec<u8>,
-    synced: Vec<u8>,
-    /// The sectors that a failed sync has dropped, and that have not been written since.
-    dropped: BTreeSet<usize>,
-}
-
-impl File {
-    fn resize(&mut self, len: usize) {
-        let zeros = vec![0; len.saturating_sub(self.contents.len())];
-        self.contents.extend_from_slice(&zeros);
-        self.contents.truncate(len);
-        self.dropped.retain(|sector| sector * SECTOR < len);
-    }
-
-    fn write_at(&mut self, offset: usize, bytes: &[u8]) {
-        let end = offset + bytes.len();
-        self.resize(self.contents.len().max(end));
-        self.contents[offset..end].copy_from_slice(bytes);
-
-        if !bytes.is_empty() {
-            let rewritten = offset / SECTOR..end.div_ceil(SECTOR);
-            self.dropped.retain(|sector| !rewritten.contains(sector));
+impl Default for Directory {
+    fn default() -> Self {
+        Self {
+            files: SimulatedDisk::new("disk".to_owned(), 0),
+            operations_left: None,
+            has_lost_power: false,
+            dir: None,
+            syncs_left: None,
+            has_failed_sync: false,
         }
-    }
-
-    /// Returns the contents that are durable after a sync.
-    fn durable_after_sync(&self) -> Vec<u8> {
-        let mut durable = self.contents.clone();
-        for at in self.dropped.iter().flat_map(|sector| sector * SECTOR..(sector + 1) * SECTOR) {
-            if let Some(byte) = durable.get_mut(at) {
-                *byte = self.synced.get(at).copied().unwrap_or_default();
-            }
-        }
-        durable
-    }
-
-    fn sync(&mut self) {
-        self.synced = self.durable_after_sync();
-    }
-
-    /// Keeps the unsynced contents of the sectors that `survives` selects, and reverts the others.
-    fn crash(&mut self, survives: impl Fn(usize) -> bool) {
-        let unsynced = self.durable_after_sync();
-        let sectors = self.contents.len().max(self.synced.len()).div_ceil(SECTOR);
-
-        let mut recovered = Vec::new();
-        for sector in 0..sectors {
-            let source = if survives(sector) { &unsynced } else { &self.synced };
-            let start = sector * SECTOR;
-            let end = source.len().min(start + SECTOR);
-            if start < end {
-                recovered.resize(start, 0);
-                recovered.extend_from_slice(&source[start..end]);
-            }
-        }
-
-        *self = Self { contents: recovered.clone(), synced: recovered, dropped: BTreeSet::new() };
-    }
-}
-
-impl Directory {
-    /// Returns the file called `name`, creating it if it does not exist.
-    fn file(&mut self, name: &str) -> &mut File {
-        let new = self.files.len();
-        if !self.names.contains_key(name) {
-            self.change_names(|names| _ = names.insert(name.to_owned(), new));
-            self.files.push(File::default());
-        }
-        &mut self.files[self.names[name]]
-    }
-
-    fn find(&self, name: &str) -> Result<usize> {
-        let missing = || Error::new(ErrorKind::NotFound, format!("there is no file {name:?}"));
-        self.names.get(name).copied().ok_or_else(missing)
-    }
-
-    fn change_names(&mut self, change: impl FnOnce(&mut Names)) {
-        if self.history.is_empty() {
-            self.history.push(Names::new());
-        }
-        change(&mut self.names);
-        self.history.push(self.names.clone());
     }
 }
 
@@ -173,20 +89,20 @@ impl Disk {
         Ok(directory.dir.as_ref().map(|dir| dir.path().to_owned()).unwrap_or_default())
     }
 
-    /// Returns a disk with the same [real directory](Disk::dir), whose files are in `simulated`.
-    pub(super) fn on(&self, simulated: Mount) -> Self {
-        Self { directory: self.directory.clone(), simulated: Some(simulated) }
+    /// Returns a disk with the same [real directory](Disk::dir), whose files are in `mount`.
+    pub(super) fn on(&self, mount: Mount) -> Self {
+        Self { directory: self.directory.clone(), of_process: Some(mount) }
     }
 
     fn lock(&self) -> MutexGuard<'_, Directory> {
         self.directory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts one operation towards a scheduled power failure and locks the directory. Fails if the
+    /// Counts one operation towards a scheduled power failure, and returns the files. Fails if the
     /// power is off.
-    fn begin(&self) -> Result<MutexGuard<'_, Directory>> {
-        if self.simulated.is_some() {
-            return Err(Error::other("a driver under test must use the methods of `Disk` itself"));
+    fn begin(&self) -> Result<Mount> {
+        if let Some(mount) = &self.of_process {
+            return Ok(mount.clone());
         }
 
         let mut directory = self.lock();
@@ -196,7 +112,7 @@ impl Disk {
         }
 
         directory.operations_left = directory.operations_left.map(|left| left - 1);
-        Ok(directory)
+        Ok(directory.files.mount())
     }
 
     /// Returns the contents of the file `name`, or `None` if the file does not exist.
@@ -204,12 +120,7 @@ impl Disk {
     /// # Errors
     /// Fails during a simulated power failure.
     pub fn read(&self, name: &str) -> Result<Option<Vec<u8>>> {
-        if let Some(simulated) = &self.simulated {
-            return unless_missing(simulated.open(name))?.map(|file| file.read()).transpose();
-        }
-
-        let directory = self.begin()?;
-        Ok(directory.names.get(name).map(|at| directory.files[*at].contents.clone()))
+        unless_missing(self.begin()?.open(name))?.map(|file| file.read()).transpose()
     }
 
     /// Returns the names of all files in the directory, in sorted order.
@@ -217,11 +128,9 @@ impl Disk {
     /// # Errors
     /// Fails during a simulated power failure.
     pub fn names(&self) -> Result<Vec<String>> {
-        if let Some(simulated) = &self.simulated {
-            return Ok(BTreeSet::from_iter(simulated.list()?).into_iter().collect());
-        }
-
-        Ok(self.begin()?.names.keys().cloned().collect())
+        let mut names = self.begin()?.list()?;
+        names.sort_unstable();
+        Ok(names)
     }
 
     /// Creates the empty file `name`, or truncates the file if it exists.
@@ -229,12 +138,7 @@ impl Disk {
     /// # Errors
     /// Fails during a simulated power failure.
     pub fn create(&self, name: &str) -> Result<()> {
-        if let Some(simulated) = &self.simulated {
-            return simulated.create(name)?.set_len(0);
-        }
-
-        self.begin()?.file(name).resize(0);
-        Ok(())
+        self.begin()?.create(name)?.set_len(0)
     }
 
     /// Appends `bytes` to the file `name`, creating the file if it does not exist.
@@ -242,14 +146,7 @@ impl Disk {
     /// # Errors
     /// Fails during a simulated power failure.
     pub fn append(&self, name: &str, bytes: &[u8]) -> Result<()> {
-        if let Some(simulated) = &self.simulated {
-            return simulated.create(name)?.append(bytes);
-        }
-
-        let mut directory = self.begin()?;
-        let file = directory.file(name);
-        file.write_at(file.contents.len(), bytes);
-        Ok(())
+        self.begin()?.create(name)?.append(bytes)
     }
 
     /// Writes `bytes` at `offset` in the file `name`, creating the file if it does not exist. A gap
@@ -258,12 +155,7 @@ impl Disk {
     /// # Errors
     /// Fails during a simulated power failure.
     pub fn write_at(&self, name: &str, offset: usize, bytes: &[u8]) -> Result<()> {
-        if let Some(simulated) = &self.simulated {
-            return simulated.create(name)?.write_at(offset as u64, bytes);
-        }
-
-        self.begin()?.file(name).write_at(offset, bytes);
-        Ok(())
+        self.begin()?.create(name)?.write_at(offset as u64, bytes)
     }
 
     /// Makes the contents of a file durable, like `fsync`. The file's name becomes durable only
@@ -272,14 +164,7 @@ impl Disk {
     /// # Errors
     /// Fails if the file does not exist, or if the disk has lost power.
     pub fn sync(&self, name: &str) -> Result<()> {
-        if let Some(simulated) = &self.simulated {
-            return simulated.open(name)?.sync();
-        }
-
-        let mut directory = self.begin()?;
-        let at = directory.find(name)?;
-        directory.files[at].sync();
-        Ok(())
+        self.begin()?.open(name).map_err(naming(name))?.sync()
     }
 
     /// Makes all earlier file creations, renames and removals durable, like `fsync` on a directory.
@@ -287,13 +172,7 @@ impl Disk {
     /// # Errors
     /// Fails during a simulated power failure.
     pub fn sync_names(&self) -> Result<()> {
-        if let Some(simulated) = &self.simulated {
-            return simulated.sync_dir();
-        }
-
-        let mut directory = self.begin()?;
-        directory.history = vec![directory.names.clone()];
-        Ok(())
+        self.begin()?.sync_dir()
     }
 
     /// Renames a file, replacing any existing file named `to`.
@@ -301,17 +180,7 @@ impl Disk {
     /// # Errors
     /// Fails if the file does not exist, or if the disk has lost power.
     pub fn rename(&self, from: &str, to: &str) -> Result<()> {
-        if let Some(simulated) = &self.simulated {
-            return simulated.rename(from, to);
-        }
-
-        let mut directory = self.begin()?;
-        let at = directory.find(from)?;
-        directory.change_names(|names| {
-            names.remove(from);
-            names.insert(to.to_owned(), at);
-        });
-        Ok(())
+        self.begin()?.rename(from, to).map_err(naming(from))
     }
 
     /// Removes the file `name` if it exists.
@@ -319,12 +188,7 @@ impl Disk {
     /// # Errors
     /// Fails during a simulated power failure.
     pub fn remove(&self, name: &str) -> Result<()> {
-        if let Some(simulated) = &self.simulated {
-            return unless_missing(simulated.remove(name)).map(drop);
-        }
-
-        self.begin()?.change_names(|names| _ = names.remove(name));
-        Ok(())
+        unless_missing(self.begin()?.remove(name)).map(drop)
     }
 
     /// Simulates a crash and restores power. `luck` selects what happens to unsynced changes:
@@ -339,24 +203,15 @@ impl Disk {
         directory.has_lost_power = false;
         directory.syncs_left = None;
         directory.has_failed_sync = false;
-        if luck == KEEP_UNSYNCED {
-            return;
-        }
 
-        // Directory changes become durable in order, as in a journaling file system, so a prefix of
-        // them survives.
-        let history = std::mem::take(&mut directory.history);
-        let kept =
-            if luck == LOSE_UNSYNCED { 0 } else { mix(luck) as usize % history.len().max(1) };
-        directory.names = history.get(kept).cloned().unwrap_or_default();
-        directory.history = vec![directory.names.clone()];
-
-        for (file, number) in directory.files.iter_mut().zip(1..) {
-            file.crash(|sector| {
-                let sector_id = (number << 32) | sector as u64;
-                let coin = mix(luck ^ mix(sector_id)) & 1;
-                luck != LOSE_UNSYNCED && coin == 1
-            });
+        match luck {
+            LOSE_UNSYNCED => directory.files.power_loss_keeping(|_| 0, |_, _| false),
+            KEEP_UNSYNCED => directory.files.crash(),
+            // Each sector has its own coin, so that shrinking other steps does not change it.
+            _ => directory.files.power_loss_keeping(
+                |changes| mix(luck) as usize % (changes + 1),
+                |file, sector| mix(luck ^ mix((file << 32) | sector as u64)) & 1 == 1,
+            ),
         }
     }
 
@@ -369,6 +224,16 @@ impl Disk {
     /// Returns whether an operation has failed because the power is off.
     pub(super) fn has_lost_power(&self) -> bool {
         self.lock().has_lost_power
+    }
+}
+
+/// Returns a function that adds `name` to the error for a missing file.
+fn naming(name: &str) -> impl Fn(Error) -> Error {
+    move |error| match error.kind() {
+        ErrorKind::NotFound => {
+            Error::new(ErrorKind::NotFound, format!("there is no file {name:?}"))
+        }
+        _ => error,
     }
 }
 

@@ -1,34 +1,30 @@
 //! A [`Disk`] as the data directory of `raft-runtime`.
 
-use std::io::{Error, ErrorKind, Result};
+use std::io::Result;
 
 use raft_runtime::store::{Fs, FsFile, FsLock};
+use raft_sim::embed::fs::{Failure, OpenFile};
 
-use super::{Disk, File, SECTOR};
+use super::{Disk, naming};
 
-/// An open file, which stays usable after it is renamed or removed.
+/// An open file, which stays usable after it is renamed or removed, until the next crash.
 #[derive(Debug)]
 struct Handle {
     disk: Disk,
-    /// The index in the disk's list of files.
-    file: usize,
+    file: OpenFile,
 }
 
-impl File {
-    /// Marks every unsynced sector as dropped, so that a later sync skips it.
-    fn drop_unsynced_sectors(&mut self) {
-        for (sector, contents) in self.contents.chunks(SECTOR).enumerate() {
-            let synced = self.synced.get(sector * SECTOR..).unwrap_or_default();
-            if !synced.starts_with(contents) {
-                self.dropped.insert(sector);
-            }
-        }
+impl Handle {
+    /// Counts one operation towards a scheduled power failure, and returns the file.
+    fn begin(&self) -> Result<&OpenFile> {
+        self.disk.begin().map(|_| &self.file)
     }
 }
 
 impl Disk {
     /// Makes [`FsFile::sync`] fail once, after `after` successful calls. As on Linux, the unsynced
-    /// sectors stay readable, but become durable only if they are written again.
+    /// sectors stay readable for a while, but are certain to become durable only if they are written
+    /// again.
     pub fn fail_sync(&self, after: u32) {
         self.lock().syncs_left = Some(after);
     }
@@ -36,6 +32,16 @@ impl Disk {
     /// Returns whether a sync has failed since the last crash.
     pub(in crate::conform) fn has_failed_sync(&self) -> bool {
         self.lock().has_failed_sync
+    }
+
+    /// Counts one sync of a file towards a scheduled failure.
+    fn count_sync(&self) {
+        let mut directory = self.lock();
+        if directory.syncs_left == Some(0) {
+            directory.has_failed_sync = true;
+            directory.files.fail(Some(Failure::Sync));
+        }
+        directory.syncs_left = directory.syncs_left.and_then(|left| left.checked_sub(1));
     }
 }
 
@@ -45,14 +51,12 @@ impl Fs for Disk {
     }
 
     fn open(&self, name: &str) -> Result<Box<dyn FsFile>> {
-        let file = self.begin()?.find(name)?;
+        let file = self.begin()?.open(name).map_err(naming(name))?;
         Ok(Box::new(Handle { disk: self.clone(), file }))
     }
 
     fn create(&self, name: &str) -> Result<Box<dyn FsFile>> {
-        let mut directory = self.begin()?;
-        directory.file(name);
-        Ok(Box::new(Handle { disk: self.clone(), file: directory.find(name)? }))
+        Ok(Box::new(Handle { disk: self.clone(), file: self.begin()?.create(name)? }))
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<()> {
@@ -60,10 +64,7 @@ impl Fs for Disk {
     }
 
     fn remove(&self, name: &str) -> Result<()> {
-        let mut directory = self.begin()?;
-        directory.find(name)?;
-        directory.change_names(|names| _ = names.remove(name));
-        Ok(())
+        self.begin()?.remove(name).map_err(naming(name))
     }
 
     fn list(&self) -> Result<Vec<String>> {
@@ -87,45 +88,30 @@ impl Fs for Disk {
     }
 
     fn random(&self) -> u64 {
-        super::mix(Self::lock(self).files.len() as u64 + 1)
+        Self::lock(self).files.mount().random()
     }
 }
 
 impl FsFile for Handle {
     fn size(&self) -> Result<u64> {
-        Ok(self.disk.begin()?.files[self.file].contents.len() as u64)
+        self.begin()?.size()
     }
 
     fn read_at(&self, offset: u64, out: &mut [u8]) -> Result<()> {
-        let directory = self.disk.begin()?;
-        let rest = directory.files[self.file].contents.get(offset as usize..);
-        let part = rest.and_then(|rest| rest.get(..out.len()));
-        out.copy_from_slice(part.ok_or(ErrorKind::UnexpectedEof)?);
-        Ok(())
+        self.begin()?.read_at(offset, out)
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<()> {
-        self.disk.begin()?.files[self.file].write_at(offset as usize, bytes);
-        Ok(())
+        self.begin()?.write_at(offset, bytes)
     }
 
     fn set_len(&self, len: u64) -> Result<()> {
-        self.disk.begin()?.files[self.file].resize(len as usize);
-        Ok(())
+        self.begin()?.set_len(len)
     }
 
     fn sync(&self) -> Result<()> {
-        let mut directory = self.disk.begin()?;
-        let fails = directory.syncs_left == Some(0);
-        directory.syncs_left = directory.syncs_left.and_then(|left| left.checked_sub(1));
-
-        if fails {
-            directory.has_failed_sync = true;
-            directory.files[self.file].drop_unsynced_sectors();
-            return Err(Error::other("simulated failure of a sync"));
-        }
-
-        directory.files[self.file].sync();
-        Ok(())
+        let file = self.begin()?;
+        self.disk.count_sync();
+        file.sync()
     }
 }

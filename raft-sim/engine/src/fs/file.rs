@@ -1,6 +1,6 @@
 //! The contents of one file, in the page cache and on the disk.
 
-use std::ops::Range;
+use std::{mem, ops::Range};
 
 use crate::random::stream::Stream;
 
@@ -169,6 +169,22 @@ impl File {
         let has_changed = self.cache != self.durable;
         self.cache = self.durable.clone();
         has_changed
+    }
+
+    /// Keeps the unsynced contents of the sectors that `survives` selects, and reverts the others.
+    pub(super) fn keep_sectors(&mut self, survives: impl Fn(usize) -> bool) {
+        let old = self.durable.clone();
+        self.sync(self.changes);
+        let new = mem::take(&mut self.durable);
+
+        for sector in 0..old.len().max(new.len()).div_ceil(SECTOR) {
+            let source = if survives(sector) { &new } else { &old };
+            if let Some(bytes) = source.chunks(SECTOR).nth(sector) {
+                put(&mut self.durable, sector * SECTOR, bytes);
+            }
+        }
+        self.cache = self.durable.clone();
+        self.has_dropped_pages = false;
     }
 
     fn write_back_partly(&mut self, random: &mut Stream, keeps_resizes: bool) {

@@ -178,6 +178,28 @@ impl Disk {
         has_lost
     }
 
+    /// Like [`Disk::power_loss`], but the caller selects what survives. `names` gets the number of
+    /// unsynced changes to the directory, and returns the length of the prefix to keep. `sectors` gets
+    /// the serial numbers of a file and of one of its sectors.
+    pub fn power_loss_keeping(
+        &self,
+        names: impl FnOnce(usize) -> usize,
+        sectors: impl Fn(u64, usize) -> bool,
+    ) {
+        let state = &mut *self.state();
+        state.end_process();
+
+        let changes = mem::take(&mut state.unsynced_names);
+        let kept = names(changes.len());
+        changes.into_iter().take(kept).for_each(|change| state.store_name(change));
+        state.names = state.durable_names.clone();
+        state.free_unreachable_files();
+
+        for (inode, file) in &mut state.files {
+            file.keep_sectors(|sector| sectors(*inode, sector));
+        }
+    }
+
     /// Lets `changes` more operations change the disk, and ends the process during the next one.
     pub fn crash_after(&self, changes: u32) {
         self.state().changes_until_crash = Some(changes);
