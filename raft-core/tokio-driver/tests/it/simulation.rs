@@ -1,10 +1,13 @@
 //! The driver under the simulator, which supplies the clock, the network, the disk and the clients.
 
-use std::io;
+use std::{cell::Cell, io};
 
 use bytes::Bytes;
 use raft_core::{Instant, NodeId, Options};
-use raft_sim::embed::{self, DriverTest, Failure, Host, Model};
+use raft_sim::{
+    embed::{self, DriverTest, Failure, Host, Model},
+    oracle::Rule,
+};
 use raft_tokio_driver::{Event, Io, Machine, Reply, Request, run};
 
 const KEYS: u64 = 4;
@@ -31,9 +34,21 @@ impl Model for Reference {
     }
 }
 
+/// The ways in which the IO can deviate from that of the example.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Deviation {
+    None,
+    NeverSyncsDirectory,
+    DropsLargePackets,
+    /// Only the first eight packets of each millisecond are sent, as by a small queue. This is legal.
+    ShedsLoad,
+}
+
 struct SimulatedIo {
     host: Host,
-    syncs_directory: bool,
+    deviation: Deviation,
+    /// The latest millisecond in which a packet was sent, and the number of its packets.
+    burst: Cell<(u64, u32)>,
 }
 
 fn event_of(request: embed::Request) -> Event {
@@ -65,7 +80,15 @@ impl Io for SimulatedIo {
     }
 
     fn send(&self, to: NodeId, packet: Bytes) {
-        self.host.send(to, packet);
+        let (now, (then, sent)) = (self.host.now().0 / 1_000_000, self.burst.get());
+        let nth = if now == then { sent + 1 } else { 1 };
+        self.burst.set((now, nth));
+
+        match self.deviation {
+            Deviation::DropsLargePackets if packet.len() > 1_400 => {}
+            Deviation::ShedsLoad if nth > 8 => {}
+            _ => self.host.send(to, packet),
+        }
     }
 
     async fn next_event(&self) -> Event {
@@ -99,30 +122,45 @@ impl Io for SimulatedIo {
     }
 
     async fn sync_directory(&self) -> io::Result<()> {
-        if self.syncs_directory { self.host.sync_dir().await } else { Ok(()) }
+        if self.deviation == Deviation::NeverSyncsDirectory {
+            return Ok(());
+        }
+        self.host.sync_dir().await
     }
 }
 
-fn simulation(syncs_directory: bool) -> DriverTest {
+fn simulation(deviation: Deviation) -> DriverTest {
     DriverTest::new("tokio-driver", Reference::default(), move |host: Host| async move {
-        let io = SimulatedIo { host: host.clone(), syncs_directory };
+        let io = SimulatedIo { host: host.clone(), deviation, burst: Cell::default() };
         run(&io, host.id(), host.incarnation(), &host.initial_voters(), Options::default()).await
     })
 }
 
 #[test]
 fn the_driver_survives_faults() -> Result<(), Failure> {
-    simulation(true).seeds(0..20).run()
+    simulation(Deviation::None).seeds(0..20).run()
 }
 
 #[test]
 #[ignore = "slow; .ci/nightly/simulation runs it"]
 fn the_driver_survives_many_faults() -> Result<(), Failure> {
-    simulation(true).seeds(0..2_000).run()
+    simulation(Deviation::None).seeds(0..2_000).run()
 }
 
 #[test]
 fn a_missing_sync_of_the_directory_is_found() {
-    let failure = simulation(false).run().unwrap_err();
+    let failure = simulation(Deviation::NeverSyncsDirectory).run().unwrap_err();
     assert!(failure.rule().is_some(), "{failure}");
+}
+
+#[test]
+fn a_transport_that_drops_large_packets_is_found() {
+    let failure = simulation(Deviation::DropsLargePackets).seeds(0..4).run().unwrap_err();
+    assert_eq!(failure.rule(), Some(Rule::DriverTransport), "{failure}");
+    assert!(failure.reason().contains("entry_bytes_max"), "{failure}");
+}
+
+#[test]
+fn a_transport_that_sheds_load_passes() -> Result<(), Failure> {
+    simulation(Deviation::ShedsLoad).seeds(0..20).run()
 }

@@ -3,7 +3,7 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `host`, `file`, `request`, `model` | the interface to the user's code |
-//! | `process`, `state`, `tap` | one running driver: its tasks, its inputs and outputs, and its node |
+//! | `process`, `state`, `tap`, `padding` | one running driver: its tasks, its inputs and outputs, and its node |
 //! | `judge` | the oracles for the driver's part of the contract, and for its replies |
 //! | `world` | the execution of a schedule |
 
@@ -11,6 +11,7 @@ mod file;
 mod host;
 mod judge;
 mod model;
+mod padding;
 mod process;
 mod request;
 mod state;
@@ -48,7 +49,8 @@ pub enum Activity {
     /// A bit flips in the synced data of a stopped member. The driver may refuse to go on, and the
     /// operator replaces the disk, so this needs [`Activity::WipedDisks`].
     CorruptFiles,
-    /// A member misses up to 1,024 writes, and catches up in large frames.
+    /// Frames are large: a message carries a command of up to 100,000 bytes, and a member catches up
+    /// on up to 1,024 writes.
     Backlogs,
 }
 

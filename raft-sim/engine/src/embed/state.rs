@@ -37,6 +37,9 @@ pub(super) enum Deed {
     Started(Job),
     /// The moment of a fault other than a crash has come.
     Triggered(TriggeredFault),
+    /// The driver has been given a heartbeat with this many bytes of padding.
+    PaddingSent(u64),
+    PaddingArrived,
 }
 
 /// A step of the node, with the outputs that the driver has polled since.
@@ -128,6 +131,8 @@ pub(super) struct State {
     pub(super) deadline: Option<Instant>,
     /// The time of the earliest step after which the node has not been polled to the end.
     pub(super) unpolled_since: Option<Ns>,
+    /// The peer whose next heartbeat is padded.
+    pub(super) pads_for: Option<NodeId>,
 
     /// The world's armed faults, which it lends to the process that runs.
     pub(super) triggers: Triggers,
@@ -153,6 +158,7 @@ impl State {
             is_blocking: false,
             deadline: None,
             unpolled_since: None,
+            pads_for: None,
             triggers: Triggers::default(),
             crash: None,
             deeds: Vec::new(),

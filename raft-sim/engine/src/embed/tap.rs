@@ -10,7 +10,7 @@ use raft_core::{
 };
 
 use super::{
-    Host,
+    Host, padding,
     state::{Call, Deed, State},
 };
 use crate::{
@@ -108,7 +108,13 @@ impl Tap for Recorder {
         result
     }
 
-    fn step(&self, node: &mut Node, now: Instant, input: Input) -> Result<Accepted, Rejected> {
+    fn step(&self, node: &mut Node, now: Instant, mut input: Input) -> Result<Accepted, Rejected> {
+        if let Input::Receive(envelope) = &mut input
+            && padding::remove(envelope)
+        {
+            self.host.state().record(Deed::PaddingArrived);
+        }
+
         let moment = moment_of_input(&input);
         let (result, step) = self.call(node, |tape, node| tape.step(node, now, input));
 
@@ -125,7 +131,7 @@ impl Tap for Recorder {
     }
 
     fn poll(&self, node: &mut Node) -> Option<Output> {
-        let (output, step) = self.call(node, Tape::poll);
+        let (mut output, step) = self.call(node, Tape::poll);
 
         let mut state = self.host.state();
         if let Some(step) = step.filter(|_| state.is_alive()) {
@@ -134,6 +140,14 @@ impl Tap for Recorder {
         match &output {
             Some(output) => state.trigger(|armed| is_moment(armed, node.id(), output)),
             None => (state.deadline, state.unpolled_since) = (node.deadline(), None),
+        }
+
+        if let Some(Output::Send(envelope)) = &mut output
+            && state.pads_for == Some(envelope.to)
+            && let Some(bytes) = padding::add(envelope, node.options())
+        {
+            state.pads_for = None;
+            state.record(Deed::PaddingSent(bytes));
         }
         output
     }

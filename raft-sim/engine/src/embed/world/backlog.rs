@@ -25,11 +25,10 @@ pub(super) struct Backlog {
 
 impl World<'_> {
     /// Stops one member, and restarts the others with the driver's own limits on the size of a
-    /// message. Returns `false` if the run has no backlog, or has had it.
+    /// message. Returns `false` if the run has no backlog.
     pub(super) fn begin_backlog(&mut self) -> bool {
         let mut random = choices(self.fates.choose(choose::BACKLOG, 0, u64::MAX));
-        let is_due = self.has(Activity::Backlogs) && self.backlog.is_none();
-        if !is_due || !random.one_in(1, RUNS_PER_BACKLOG) {
+        if !self.has(Activity::Backlogs) || !random.one_in(1, RUNS_PER_BACKLOG) {
             return false;
         }
         let Some(leader) = self.settled_leader() else { return false };

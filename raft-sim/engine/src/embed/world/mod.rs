@@ -8,6 +8,7 @@ mod backlog;
 mod clients;
 mod faults;
 mod frames;
+mod large_frames;
 mod observe;
 mod operator;
 mod phases;

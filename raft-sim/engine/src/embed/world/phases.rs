@@ -2,7 +2,7 @@
 
 use raft_core::{NodeId, driver::NodeState};
 
-use super::{World, server_of};
+use super::{World, large_frames::LargeFrames, server_of};
 use crate::{
     embed::{Activity, judge::Duties},
     oracle::{About, Check, Defect, Details},
@@ -22,6 +22,8 @@ pub(super) enum Phase {
     Converge,
     /// The state machines of all members have answered these requests.
     Inspect(Vec<u64>),
+    /// A message with a large command has arrived.
+    LargeFrames(LargeFrames),
     /// The writes that one member misses have been sent and answered. `Converge` follows again.
     Backlog {
         is_sent: bool,
@@ -93,11 +95,13 @@ impl World<'_> {
                 self.record(Defect::TransferUnreported, check);
                 self.record(Defect::NotConverged, Ok(()));
                 self.record(Defect::NoCommitAfterHealing, Ok(()));
-                if self.watch.violation.is_some() || !self.begin_backlog() {
+                if self.watch.violation.is_some() || self.backlog.is_some() {
                     self.phase = Phase::Over;
+                    return;
                 }
-                return;
+                return self.finish_goals(LargeFrames::default());
             }
+            Phase::LargeFrames(frames) => return self.finish_goals(*frames),
             Phase::Backlog { is_sent } => self.pursue_backlog(*is_sent),
             _ => {}
         }
@@ -105,6 +109,15 @@ impl World<'_> {
         if self.now() - self.healed_at > DEADLINE_ELECTIONS * self.election_ns() {
             self.begin_event("phase", NodeId(0));
             self.report_stall();
+            self.phase = Phase::Over;
+        }
+    }
+
+    /// Continues with the large frames, and then with the backlog if the run has one.
+    fn finish_goals(&mut self, frames: LargeFrames) {
+        if !self.pursue_large_frames(frames)
+            && (self.watch.violation.is_some() || !self.begin_backlog())
+        {
             self.phase = Phase::Over;
         }
     }

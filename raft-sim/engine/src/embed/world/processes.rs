@@ -259,6 +259,8 @@ impl World<'_> {
                 Deed::Started(job) => self.start_job(index, job),
                 Deed::Triggered(fault) if fault.after_outputs == 0 => self.strike(index, fault),
                 Deed::Triggered(fault) => later.push(fault),
+                Deed::PaddingSent(bytes) => self.phase.on_padding_sent(bytes),
+                Deed::PaddingArrived => self.phase.on_padding_arrived(),
             }
         }
         later.into_iter().for_each(|fault| self.strike(index, fault));
