@@ -132,6 +132,9 @@ pub use check::check;
 pub use explain::story;
 #[doc(inline)]
 pub use raft_lin as lin;
+#[cfg(feature = "layer")]
+#[doc(inline)]
+pub use raft_sim_engine::layer;
 #[cfg(feature = "recordings")]
 #[doc(inline)]
 pub use raft_sim_engine::recording;
@@ -139,8 +142,8 @@ pub use raft_sim_engine::recording;
 pub use raft_sim_engine::{collections, fault, files, world};
 #[doc(inline)]
 pub use raft_sim_engine::{
-    digest, error, exit, host, layer, naive, oracle, outcome, pipe, process, random, replay,
-    schedule, system, trace, units, workload,
+    digest, error, exit, host, naive, oracle, outcome, pipe, process, random, replay, schedule,
+    system, trace, units, workload,
 };
 use raft_sim_engine::{escape, script};
 #[cfg(feature = "lab")]

@@ -63,6 +63,8 @@ pub mod world;
 
 pub use adapter::{host, pipe, process};
 use raft_lin as lin;
-pub use systems::{core_systems, layer, naive};
+#[cfg(feature = "layer")]
+pub use systems::layer;
+pub use systems::{core_systems, naive};
 #[doc(hidden)]
 pub use world::fault;

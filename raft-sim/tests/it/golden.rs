@@ -84,8 +84,10 @@ fn the_corpus_is_clean() {
         let bytes = std::fs::read(&path).expect("each finding has its schedule");
         let schedule = read_schedule(&bytes).expect("a schedule");
         let system = match &*schedule.system {
-            "layer" if !cfg!(feature = "layer") => continue,
-            "layer" => System::variant::<Core>("layer", Core::LAYER),
+            #[cfg(feature = "layer")]
+            "layer" => raft_sim::layer::system(),
+            #[cfg(not(feature = "layer"))]
+            "layer" => continue,
             #[cfg(feature = "runtime")]
             "runtime" => raft_sim::runtime::system(),
             #[cfg(not(feature = "runtime"))]

@@ -3,10 +3,12 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `host`, `file`, `request`, `model` | the interface to the user's code |
+//! | `application` | the further interface to the system `layer` |
 //! | `process`, `state`, `tap`, `padding` | one running driver: its tasks, its inputs and outputs, and its node |
 //! | `judge` | the oracles for the driver's part of the contract, and for its replies |
 //! | `world` | the execution of a schedule |
 
+mod application;
 mod file;
 mod host;
 mod judge;
@@ -18,6 +20,10 @@ mod state;
 mod tap;
 mod world;
 
+pub(crate) use self::{
+    application::{Application, Order, Report},
+    world::run_erased,
+};
 pub use self::{
     file::File,
     host::Host,

@@ -27,7 +27,7 @@ pub trait Model: Default + 'static {
 }
 
 /// A [`Model`] whose type is erased, so that the simulator is compiled only once.
-pub(super) trait AnyModel {
+pub(crate) trait AnyModel {
     fn command(&self, number: u64) -> Vec<u8>;
     fn queries(&self) -> Vec<Vec<u8>>;
     fn apply(&mut self, command: &[u8]) -> Vec<u8>;

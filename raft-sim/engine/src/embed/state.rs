@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use raft_core::{Accepted, Boot, BootError, Instant, Node, NodeId, Rejected, driver::Step};
 
-use super::{Request, file::Job, request::Answer};
+use super::{Order, Report, Request, file::Job, request::Answer};
 use crate::{
     fs::Disk,
     random::stream::{Purpose, Stream},
@@ -40,6 +40,7 @@ pub(super) enum Deed {
     /// The driver has been given a heartbeat with this many bytes of padding.
     PaddingSent(u64),
     PaddingArrived,
+    Reported(Report),
 }
 
 /// A step of the node, with the outputs that the driver has polled since.
@@ -121,6 +122,7 @@ pub(super) struct State {
     pub(super) random: Stream,
     pub(super) frames: Inbox<(NodeId, Bytes)>,
     pub(super) requests: Inbox<Request>,
+    pub(super) orders: Inbox<Order>,
     /// The sleeping tasks, by their deadline and a serial number.
     pub(super) timers: BTreeMap<(Instant, u64), Waker>,
     pub(super) timers_made: u64,
@@ -153,6 +155,7 @@ impl State {
             random: Stream::new(seed, Purpose::APPLICATION),
             frames: Inbox::default(),
             requests: Inbox::default(),
+            orders: Inbox::default(),
             timers: BTreeMap::new(),
             timers_made: 0,
             is_blocking: false,

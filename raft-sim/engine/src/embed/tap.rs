@@ -92,12 +92,13 @@ impl Tap for Recorder {
         options.validate().map_err(BootError::Options)?;
         self.tuning.apply(&mut options);
 
+        let election_max_ns = options.election_max_ns;
         let result = Node::boot(options, boot.clone(), now);
         let mut state = self.host.state();
         if let Ok(node) = &result {
             self.tape.replace(Some(Tape::new(node)));
             let now = state.now;
-            state.clock.pace(now, node.options().election_max_ns, self.tuning.election_max_ns);
+            state.clock.pace(now, election_max_ns, self.tuning.election_max_ns);
             state.deadline = node.deadline();
         }
 

@@ -164,8 +164,6 @@ pub(crate) trait Cluster {
     fn write_pending(&self) -> bool;
     /// The size of the largest command that a client can propose.
     fn command_bytes_max(&self) -> u64;
-    /// Whether the nodes run the state machine layer, which queues and retries requests itself.
-    fn has_layer(&self) -> bool;
     /// Whether all nodes that can still take part run the newest protocol version.
     fn all_upgraded(&self) -> bool;
     /// Whether a majority has been lost in this run.

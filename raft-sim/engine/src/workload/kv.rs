@@ -143,23 +143,9 @@ pub struct Machine {
     /// The index of the last applied entry.
     applied: u64,
     digest: Digest,
-    /// In a snapshot of a system with its own state machine, the serialized state of that state
-    /// machine.
-    data: Bytes,
 }
 
 impl Machine {
-    /// Returns the opaque snapshot data of a system that has its own state machine.
-    #[must_use]
-    pub const fn data(&self) -> &Bytes {
-        &self.data
-    }
-
-    /// Replaces the opaque snapshot data of a system that has its own state machine.
-    pub fn set_data(&mut self, data: Bytes) {
-        self.data = data;
-    }
-
     /// Returns the simulated size of a snapshot of this state, in bytes.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
@@ -175,7 +161,7 @@ impl Machine {
     /// Serializes the state for a chunked snapshot transfer. Equal states produce equal bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(self.size_bytes() as usize + self.data.len());
+        let mut out = Vec::with_capacity(self.size_bytes() as usize);
         let mut word = |word: u64| out.extend_from_slice(&word.to_le_bytes());
         word(self.applied);
         word(self.digest.value());
@@ -184,7 +170,6 @@ impl Machine {
             word(values.len() as u64);
             values.iter().for_each(|value| word(*value));
         }
-        out.extend_from_slice(&self.data);
         Bytes::from(out)
     }
 

@@ -268,21 +268,14 @@ impl Watch {
         );
     }
 
-    /// Records an output of `node` that is about to be executed. `has_sessions` specifies whether
-    /// commands are records of the state machine layer.
+    /// Records an output of `node` that is about to be executed.
     #[cold]
-    pub(super) fn record_effect(
-        &mut self,
-        node: NodeId,
-        effect: &Effect<Erased>,
-        has_sessions: bool,
-    ) {
+    pub(super) fn record_effect(&mut self, node: NodeId, effect: &Effect<Erased>) {
         self.record_evidence(|| steps::of_effect(node.0, effect));
 
         let Some(recorder) = self.recorder() else { return };
         recorder.act(node);
         if let Effect::Persist { entries, .. } = effect {
-            recorder.has_sessions = has_sessions;
             entries.iter().for_each(|entry| recorder.entry(node, entry));
         }
     }
@@ -293,10 +286,7 @@ pub(super) fn describe(message: &AnyMessage, id: u64) -> Message {
     let label = message.label();
     let described = match message.peek::<Core>() {
         None => messages::of_foreign(&label, message),
-        Some(letter) => match letter.talk() {
-            Some(talk) => messages::of_talk(&label, talk),
-            None => messages::of_envelope(&letter.envelope),
-        },
+        Some(letter) => messages::of_envelope(&letter.envelope),
     };
     Message { id: Some(id), ..described }
 }

@@ -175,10 +175,6 @@ impl Cluster for World<'_> {
         self.start_of(0).command_bytes_max
     }
 
-    fn has_layer(&self) -> bool {
-        self.layer.is_some()
-    }
-
     fn all_upgraded(&self) -> bool {
         self.hosts.all_at_newest_level()
     }

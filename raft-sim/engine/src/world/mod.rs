@@ -15,7 +15,6 @@ mod excuses;
 pub mod fault;
 mod faults;
 mod inspect;
-mod layer;
 mod linearizable;
 mod look;
 pub mod net;
@@ -154,8 +153,6 @@ struct World<'s> {
     watch: Watch,
     /// The monitors are in a cell because they read the rest of the world while they update themselves.
     monitors: RefCell<Monitors>,
-    /// The oracle of the state machine layer, if the nodes run that layer.
-    layer: Option<crate::layer::Judge>,
     campaigns: LastCampaign,
     faults: FaultCounts,
     tally: Tally,
@@ -178,7 +175,7 @@ impl<'s> World<'s> {
         let fates = Fates::new(schedule, options.materialise);
         let oracles = oracles_of(schedule, options, &kind);
         let shadow_one_in = if oracles.is_on(Rule::Pure) { options.shadow_one_in } else { 0 };
-        let hosts = Hosts::new(schedule, family, &kind, &fates, shadow_one_in);
+        let hosts = Hosts::new(schedule, &kind, &fates, shadow_one_in);
         let nodes = hosts.len();
         let mixes_versions = kind.promises.operable && plan.versions != VersionPlan::default();
 
@@ -215,7 +212,6 @@ impl<'s> World<'s> {
             operator_scheduled: false,
             watch,
             monitors: RefCell::new(Monitors::new(nodes)),
-            layer: crate::layer::Judge::of((family.answers_itself)(kind.variant)),
             campaigns: LastCampaign::default(),
             faults: FaultCounts::default(),
             tally: Tally::default(),

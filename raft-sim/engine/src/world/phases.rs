@@ -55,9 +55,7 @@ impl World<'_> {
     /// disks and distant regions.
     pub(super) fn set_deadline(&mut self, after: Ns) {
         let slow_disks = self.strict.write_ns.saturating_mul(SLOW_WRITES_PER_PHASE);
-        let allowance = slow_disks
-            .saturating_add(self.wide_allowance())
-            .saturating_add(self.session_allowance());
+        let allowance = slow_disks.saturating_add(self.wide_allowance());
         let at = self.watch.now.saturating_add(after).saturating_add(allowance);
         let phase = self.phases.stage() as u8;
         self.push(at, Class::World, u64::MAX, u64::from(phase), Event::PhaseLimit { phase });
@@ -110,7 +108,7 @@ impl World<'_> {
                 && host.view.last.index == commit
                 && host.apply_queue.is_empty()
         };
-        self.members().all(is_caught_up) && self.layer_is_idle()
+        self.members().all(is_caught_up)
     }
 
     /// Describes why the current phase has not reached its goal: a summary followed by the state of
@@ -172,9 +170,6 @@ impl World<'_> {
             self.phases.enter(Stage::Quiesce);
         }
 
-        if self.phases.stage() == Stage::Quiesce {
-            self.check_layer_obligations();
-        }
         // Only the fault phase is meant to end by its deadline.
         let reached = self.phases.in_chaos();
         self.end_phase(reached);
@@ -388,7 +383,7 @@ impl World<'_> {
             .collect();
 
         for n in members {
-            if self.bootstrap_position().is_some() && self.layer.is_none() {
+            if self.bootstrap_position().is_some() {
                 self.fork(n);
             }
             let host = &self.hosts[n];

@@ -6,7 +6,7 @@ use super::observe::{Watch, differ};
 use crate::{
     fault::fates::Fates,
     naive::Bug,
-    oracle::{Details, OracleLevel, OracleSetup, Oracles, coverage::Point},
+    oracle::{OracleLevel, OracleSetup, Oracles, coverage::Point},
     outcome::{RunOptions, RunOutcome, Verdict},
     process::{Changed, NodeView, PeerView, Promises},
     schedule::{Exception, MessageId, Schedule, axes::AxisFilter, plan::AxisId, swarm},
@@ -482,26 +482,4 @@ fn assert_calm_runs_are_calm(runs_max: usize) {
         assert_eq!(outcome.stats.unknown_ops, 0, "seed {seed}");
         assert_eq!(outcome.stats.terms, 1, "seed {seed}: the leader changed");
     }
-}
-
-#[test]
-fn a_layer_that_stops_breaks_a_rule_of_its_own() {
-    use crate::{
-        oracle::Rule,
-        process::{Kind, core::Core, erased::ProcessFns},
-    };
-
-    let schedule = calm(1);
-    let options = RunOptions::default();
-    let family = ProcessFns::of::<Core>();
-    let kind = Kind::of::<Core>(0);
-    let mut world = super::World::new(&schedule, &options, family, kind);
-
-    world.record_layer_check(
-        crate::layer::Rule::Works,
-        Some(NodeId(1)),
-        Some(Details::quote("a gap")),
-    );
-
-    assert_eq!(world.watch.violation.unwrap().rule, Rule::StateMachineRuns);
 }

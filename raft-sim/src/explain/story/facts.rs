@@ -60,7 +60,6 @@ pub(super) fn topic_of(message: &Message) -> Topic {
         "snapshot" | "install-meta" | "chunk" => Topic::Snapshot,
         "read-index" | "read-index-reply" => Topic::Read,
         "not-member" => Topic::Membership,
-        "talk" | "call" => Topic::Session,
         _ => Topic::Replication,
     }
 }

@@ -34,7 +34,6 @@ const ENGINE: Order = &[
     &["workload"],
     &["schedule"],
     &["fault"],
-    &["layer"],
     &["process"],
     &["explain", "host"],
     &["fs", "oracle"],
@@ -44,6 +43,7 @@ const ENGINE: Order = &[
     &["naive"],
     &["guard", "pipe", "script", "trace"],
     &["embed", "recording", "replay"],
+    &["layer"],
     &["adapter", "systems"],
     &["lib"],
 ];

@@ -38,7 +38,6 @@ pub(crate) struct ProcessFns {
     pub(crate) boot_as: fn(&Kind, &Start<'_>, &Told<'_>) -> Result<Running, BootRefused>,
     pub(crate) fork: fn(&Start<'_>, u64) -> Result<ForkedState, String>,
     pub(crate) plan_recovery: fn(&[Start<'_>], u64) -> Result<RecoveryPlan, String>,
-    pub(crate) answers_itself: fn(u8) -> bool,
     /// Whether the process type is the adapter of `raft-core`.
     pub(crate) is_core: bool,
 }
@@ -50,7 +49,6 @@ impl ProcessFns {
             boot_as: |kind, start, told| P::boot_as(kind, start, told).map(TypedProcess::erase),
             fork: P::fork,
             plan_recovery: P::plan_recovery,
-            answers_itself: P::answers_itself,
             is_core: TypeId::of::<P>() == TypeId::of::<Core>(),
         }
     }
@@ -107,8 +105,6 @@ forward_methods! {
     fn wake(mut self, now: Ns) -> bool;
     fn notice(mut self) -> Option<Notice>;
     fn settled(mut self) -> Stepped;
-    fn image(mut self, id: u64) -> Bytes;
-    fn install(mut self, index: LogIndex, image: Bytes);
     fn can_vote(self) -> bool;
     fn snapshot_above(self) -> Option<LogIndex>;
     fn origin(self) -> Option<Origin>;

@@ -43,11 +43,6 @@ impl MessageKind {
     pub const READ_INDEX_REPLY: Self = Self(13);
     /// A notification that the receiver is not a member of the group.
     pub const NOT_MEMBER: Self = Self(14);
-    /// A message between clients and servers of the state machine layer.
-    pub const TALK: Self = Self(15);
-    /// A client request that is not deduplicated. It is modelled as sent over a connection, so the
-    /// network never duplicates it.
-    pub const CALL: Self = Self(16);
     /// Any message of a chunked snapshot transfer.
     pub const CHUNK: Self = Self(17);
     /// The disks to which the sender has bound the incarnations of its peers.
@@ -73,8 +68,6 @@ impl MessageKind {
             Self::READ_INDEX => "read-index",
             Self::READ_INDEX_REPLY => "read-index-reply",
             Self::NOT_MEMBER => "not-member",
-            Self::TALK => "talk",
-            Self::CALL => "call",
             Self::CHUNK => "chunk",
             Self::DISKS => "disks",
             Self::FRAME => "frame",

@@ -27,7 +27,6 @@ use raft_core::{
 
 use crate::{
     digest::Digest,
-    layer::News,
     schedule::Operation,
     workload::{reads::Wanted, terms::Offered},
 };
@@ -396,8 +395,6 @@ pub enum Effect<P: Process> {
     Halted(String),
     /// Rebuild the failed state machine and restart the process.
     Rebuild,
-    /// Report an event from the state machine layer, in a system that has one.
-    Told(Box<News>),
 }
 
 /// One node of a system under test, from a start until the next crash.
@@ -441,14 +438,6 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
             Self::NAME,
             survivors.len()
         ))
-    }
-
-    /// Returns whether `variant` has its own state machine and responds to clients through
-    /// [`Effect::Told`]. Such a variant receives reads as commands.
-    #[must_use]
-    fn answers_itself(variant: u8) -> bool {
-        let _ = variant;
-        false
     }
 
     /// Forks a disk into a new group that has this node, in its next incarnation, as the only
@@ -518,18 +507,6 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
     fn words(&mut self, ack: Self::Ack) -> Option<Bytes> {
         let _ = ack;
         None
-    }
-
-    /// Returns the data of snapshot request `id`, for a system with its own state machine. The data
-    /// must be the state immediately after the last entry that the snapshot covers.
-    fn image(&mut self, id: u64) -> Bytes {
-        let _ = id;
-        Bytes::new()
-    }
-
-    /// Restores the system's own state machine from `image`, the data of the snapshot at `index`.
-    fn install(&mut self, index: LogIndex, image: Bytes) {
-        let _ = (index, image);
     }
 
     /// Processes one input at local time `now`.

@@ -37,6 +37,8 @@ impl Duties {
     pub(in crate::embed) fn on_input(&mut self, input: &Input) {
         match input {
             Input::SnapshotTaken(_) | Input::SnapshotFailed(_) => self.is_taking_snapshot = false,
+            // A failed state machine has no work. Whether it must recover depends on its membership.
+            Input::ApplyFailed(_) => self.applying = LogIndex::ZERO,
             Input::EntriesRead { id, .. } => _ = self.read.take_if(|read| read.id == *id),
             Input::SnapshotSent(id) | Input::SnapshotSendFailed { id, .. } => {
                 self.transfers.retain(|_, transfer| transfer.id != *id);

@@ -231,6 +231,20 @@ impl Ledger {
         Ok(())
     }
 
+    /// Follows a state machine that has executed `command` at `index`, as others may have before.
+    pub(in crate::embed) fn on_ran(
+        &mut self,
+        node: NodeId,
+        index: LogIndex,
+        command: &[u8],
+    ) -> Check {
+        let write = self.by_command.get(command).and_then(|id| self.writes.get(id));
+        match write.and_then(|write| write.applied.as_ref()) {
+            Some((known, _)) if *known == index => Ok(()),
+            _ => self.apply_command(node, index, command),
+        }
+    }
+
     fn apply_command(&mut self, node: NodeId, index: LogIndex, command: &[u8]) -> Check {
         let Some(&id) = self.by_command.get(command) else {
             let text = format!(

@@ -13,20 +13,24 @@ use crate::{
     oracle::{About, Check, Defect},
 };
 
-/// Every entry that any node has written.
+/// Every entry that any node has written, except the stubs of witnesses.
 #[derive(Default)]
 pub(in crate::embed) struct Written(BTreeMap<LogPosition, Entry>);
 
+const fn has_data(at: &EntryRef<'_>) -> bool {
+    !at.entry.kind.is_stub()
+}
+
 impl Written {
     pub(in crate::embed) fn add(&mut self, entries: &Entries) {
-        for EntryRef { position, entry } in entries.iter() {
+        for EntryRef { position, entry } in entries.iter().filter(has_data) {
             self.0.entry(position).or_insert_with(|| entry.clone());
         }
     }
 
     /// Checks the `entries` that the driver of `node` has read back. The node checks their positions.
     pub(in crate::embed) fn check(&self, node: NodeId, entries: &Entries) -> Check {
-        for EntryRef { position, entry } in entries.iter() {
+        for EntryRef { position, entry } in entries.iter().filter(has_data) {
             if let Some(written) = self.0.get(&position).filter(|written| *written != entry) {
                 let text = format!(
                     "{node} answers `ReadEntries` with entry {position}, in which {}",

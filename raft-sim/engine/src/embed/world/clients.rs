@@ -37,12 +37,14 @@ impl World<'_> {
         }
 
         // Most requests go to a node that believes that it leads, which a deposed leader does too.
+        // An application's own clients find the leader themselves.
         let key = (u64::from(op.client) << 32) | u64::from(op.number);
         let word = self.fates.choose(choose::TARGET, key, u64::MAX) as usize;
         let leads = |at: &usize| self.servers[*at].node().is_some_and(|it| it.role == Role::Leader);
         let leaders: Vec<usize> = (0..self.servers.len()).filter(leads).collect();
         let anyone = (word >> 8) % self.servers.len();
         let target = match leaders.len() {
+            _ if self.application.is_some() => anyone,
             count if count > 0 && !word.is_multiple_of(8) => leaders[(word >> 8) % count],
             _ => anyone,
         };

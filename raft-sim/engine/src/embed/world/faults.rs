@@ -1,8 +1,8 @@
 //! Injects the timed and the triggered faults of a schedule.
 
-use super::{Event, Phase, World, choose, server_of};
+use super::{Event, Phase, World, choose, operator::changes_members, server_of};
 use crate::{
-    embed::Activity,
+    embed::{Activity, Order},
     explain::evidence::Obstacle,
     fs::Failure,
     schedule::{
@@ -80,11 +80,22 @@ impl World<'_> {
                     if node == Fault::TO_LEADER { self.leader() } else { Some(server_of(node)) };
                 let is_applied = server.is_some_and(|server| match what {
                     Operation::FailWrite => self.fail_disk(server, word),
-                    _ => self.operate(server, what),
+                    _ if changes_members(what) => self.operate(server, what),
+                    _ => self.order(server, Order::Operate(what.clone())),
                 });
                 (what.axis(), is_applied)
             }
             Fault::LoseDisk { node } => (AxisId::Replace, self.lose_disk(server_of(node), word)),
+            Fault::Poison {} => {
+                (AxisId::Poison, self.order(word as usize % self.servers.len(), Order::Poison))
+            }
+            Fault::BreakMachine { node, .. } => {
+                (AxisId::Poison, self.order(server_of(node), Order::BreakMachine))
+            }
+            Fault::Hang { node, what, for_ns } => {
+                let for_ns = if for_ns == 0 { Ns::MAX } else { for_ns };
+                (AxisId::DiskLatency, self.order(server_of(node), Order::Hang(what, for_ns)))
+            }
             Fault::AtMoment { moment, node, after_outputs, strike, for_ns } => {
                 self.arm(TriggeredFault { moment, node, after_outputs, strike, for_ns }, word);
                 return None;

@@ -4,6 +4,7 @@
 //! moves frames, completes file operations and injects faults. Its queue, network, fates, triggers and
 //! oracles are those of that world, and its disks are those of the system `runtime`.
 
+mod application;
 mod backlog;
 mod clients;
 mod faults;
@@ -19,7 +20,7 @@ use raft_core::{LogIndex, NodeId};
 
 use self::{backlog::Backlog, operator::Operator, phases::Phase, processes::Server};
 use super::{
-    Activity, Host, MainTask, Model,
+    Activity, Application, Host, MainTask, Model,
     judge::{Ledger, Transport, Written},
     model::AnyModel,
 };
@@ -94,6 +95,7 @@ enum Event {
 /// The complete state of one run.
 struct World<'a> {
     driver: &'a dyn Fn(Host) -> MainTask<'a>,
+    application: Option<&'a dyn Application>,
     excluded: &'a [Activity],
     schedule: &'a Schedule,
     fates: Fates,
@@ -127,11 +129,13 @@ pub fn run<'a, M: Model>(
     schedule: &'a Schedule,
     options: &RunOptions,
 ) -> RunOutcome {
-    run_erased(driver, Box::new(M::default()), excluded, schedule, options)
+    run_erased(driver, None, Box::new(M::default()), excluded, schedule, options)
 }
 
-fn run_erased<'a>(
+/// Like [`run`], for a driver that may have its own `application`.
+pub(crate) fn run_erased<'a>(
     driver: &'a dyn Fn(Host) -> MainTask<'a>,
+    application: Option<&'a dyn Application>,
     model: Box<dyn AnyModel>,
     excluded: &'a [Activity],
     schedule: &'a Schedule,
@@ -150,6 +154,7 @@ fn run_erased<'a>(
     let ids = (1..=u64::from(plan.nodes())).map(NodeId);
     let mut world = World {
         driver,
+        application,
         excluded,
         schedule,
         queue: Queue::new(),
@@ -170,6 +175,10 @@ fn run_erased<'a>(
         stats: RunStats::empty(),
         fates,
     };
+    if let Some(recorder) = world.watch.recorder() {
+        recorder.has_sessions = application.is_some();
+    }
+
     world.queue_schedule();
     world.run_to_end();
     world.finish(options)
@@ -185,7 +194,8 @@ fn oracles(schedule: &Schedule, options: &RunOptions) -> Oracles {
         clock_error_ppm: schedule.plan.knobs.clock_error(),
     };
     // The clock of a driver with long timeouts runs fast, so its promises are not in simulated time.
-    let liberties = Liberties { no_leases: true, ..Liberties::default() };
+    // Its node may still grant leases, and then ignores requests for votes.
+    let liberties = Liberties { no_leases: true, reads_by_lease: true, ..Liberties::default() };
     Oracles::new(setup).with_liberties(liberties).with_step_rules()
 }
 

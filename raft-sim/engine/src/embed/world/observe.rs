@@ -100,6 +100,9 @@ impl World<'_> {
             return;
         };
         self.reporter.step(&mut self.watch, replica, now, step);
+        if matches!((&step.input, result), (Some(Input::Disable(_)), Some(Ok(_)))) {
+            self.watch.oracles.on_disabled(id);
+        }
 
         if let Some(change) =
             step.log.as_ref().filter(|_| was_leader || step.state.role == Role::Leader)
@@ -207,7 +210,9 @@ impl World<'_> {
     fn on_halted(&mut self, index: usize, reason: HaltReason) {
         let server = &self.servers[index];
         let (id, start) = (server.id, server.starts);
-        let is_excused = server.is_corrupt
+        let is_excused = matches!(reason, HaltReason::SkipDecided { .. } | HaltReason::Shutdown)
+            && self.application.is_some()
+            || server.is_corrupt
             || server.running.as_ref().is_some_and(|running| running.has_had_disk_error);
 
         let problem =

@@ -23,6 +23,8 @@ pub(super) struct Operator {
     leaving: BTreeSet<NodeId>,
     /// The index of the newest configuration that a node has applied.
     configuration: LogIndex,
+    /// Whether the operator has asked for a witness. A voter may then lack the data of its log.
+    has_witnesses: bool,
 }
 
 impl Operator {
@@ -37,6 +39,23 @@ impl Operator {
         self.configuration = self.configuration.max(index);
         is_new
     }
+}
+
+/// Returns whether `operation` can change the members or their roles.
+pub(super) const fn changes_members(operation: &Operation) -> bool {
+    matches!(
+        operation,
+        Operation::AddLearner { .. }
+            | Operation::AddVoter { .. }
+            | Operation::Promote { .. }
+            | Operation::PromoteNow { .. }
+            | Operation::Demote { .. }
+            | Operation::Remove { .. }
+            | Operation::ToWitness { .. }
+            | Operation::ReplaceVoters { .. }
+            | Operation::LeaveJoint
+            | Operation::Conditional { .. }
+    )
 }
 
 impl World<'_> {
@@ -66,6 +85,9 @@ impl World<'_> {
         let Some(action) = action.filter(|_| is_allowed) else { return false };
 
         match &action {
+            ConfigAction::AddVoter { witness: true, .. }
+            | ConfigAction::AddLearner { witness: true, .. }
+            | ConfigAction::ToWitness { .. } => self.operator.has_witnesses = true,
             ConfigAction::Remove { node } => _ = self.operator.leaving.insert(*node),
             ConfigAction::ReplaceVoters { voters, .. } => {
                 let all = self.servers.iter().filter_map(|server| server.node());
@@ -90,14 +112,19 @@ impl World<'_> {
             configuration.is_member(NodeId(member)) && configuration.voters().len() >= VOTERS_MIN
         };
 
+        let allows_witnesses = self.application.is_some();
+
         Some(match *what {
-            Operation::AddVoter { member, witness: false, .. } => {
+            Operation::AddVoter { member, witness, .. } if allows_witnesses || !witness => {
                 let (node, incarnation) = disk_of(member)?;
-                ConfigAction::AddVoter { node, incarnation, witness: false }
+                ConfigAction::AddVoter { node, incarnation, witness }
             }
-            Operation::AddLearner { member, witness: false } => {
+            Operation::AddLearner { member, witness } if allows_witnesses || !witness => {
                 let (node, incarnation) = disk_of(member)?;
-                ConfigAction::AddLearner { node, incarnation, witness: false }
+                ConfigAction::AddLearner { node, incarnation, witness }
+            }
+            Operation::ToWitness { member } if allows_witnesses => {
+                ConfigAction::ToWitness { node: NodeId(member) }
             }
             Operation::Promote { member } => {
                 ConfigAction::Promote { node: disk_of(member)?.0, if_ready: true }
@@ -141,7 +168,8 @@ impl World<'_> {
                     && state.durable >= leader.configuration_index
             })
         };
-        voters.len() >= VOTERS_MIN && voters.contains(&node) && voters.iter().all(is_ready)
+        let has_copies = voters.len() >= VOTERS_MIN && !self.operator.has_witnesses;
+        has_copies && voters.contains(&node) && voters.iter().all(is_ready)
     }
 
     /// Returns whether a disk is corrupt or being replaced. The group must then keep its other members

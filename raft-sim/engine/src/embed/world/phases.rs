@@ -4,7 +4,7 @@ use raft_core::{NodeId, driver::NodeState};
 
 use super::{World, large_frames::LargeFrames, server_of};
 use crate::{
-    embed::{Activity, judge::Duties},
+    embed::{Activity, Application, Order, judge::Duties},
     oracle::{About, Check, Defect, Details},
 };
 
@@ -66,6 +66,7 @@ impl World<'_> {
             server.disk.fail(None);
             server.disk.cancel_crash();
             server.running.iter_mut().for_each(|running| running.paused_until = 0);
+            self.order(index, Order::Heal);
             self.run_process(index);
             self.start(index);
         }
@@ -160,7 +161,8 @@ impl World<'_> {
             }
         }
         self.check_nodes(|duties, node| duties.check_queues(node))?;
-        self.ledger.check_answered()
+        self.ledger.check_answered()?;
+        self.application.map_or(Ok(()), Application::check_goals)
     }
 
     /// Reports each reason for the stall that can be found, the most specific first.

@@ -8,7 +8,7 @@ use raft_core::{Incarnation, Instant, Membership, NodeId, driver::NodeState};
 use super::{Event, World, choose};
 use crate::{
     embed::{
-        Activity, Host,
+        Activity, Host, Order,
         file::Job,
         judge::{Duties, Loaded, Storage},
         process::{Exit, Process},
@@ -195,6 +195,9 @@ impl World<'_> {
             jobs: BTreeMap::new(),
             jobs_started: 0,
         });
+        if self.phase != super::Phase::Faults {
+            self.order(index, Order::Heal);
+        }
         self.record_files(index);
         self.run_process(index);
     }
@@ -261,6 +264,7 @@ impl World<'_> {
                 Deed::Triggered(fault) => later.push(fault),
                 Deed::PaddingSent(bytes) => self.phase.on_padding_sent(bytes),
                 Deed::PaddingArrived => self.phase.on_padding_arrived(),
+                Deed::Reported(report) => self.on_report(index, report),
             }
         }
         later.into_iter().for_each(|fault| self.strike(index, fault));

@@ -134,11 +134,6 @@ pub(crate) fn of_envelope(envelope: &Envelope) -> Message {
     message
 }
 
-/// Describes a message between the clients and servers of the state machine layer.
-pub(crate) fn of_talk(label: &MessageLabel, talk: &impl core::fmt::Debug) -> Message {
-    Message { text: format!("the client message {}", plain::words(talk)), ..of_label(label) }
-}
-
 /// Describes a message of a chunked snapshot transfer.
 pub(crate) fn of_chunk(chunk: &ChunkMessage) -> Message {
     let stream = chunk.stream();

@@ -23,8 +23,7 @@ pub(crate) fn on_sending(cluster: &impl Cluster, n: usize, label: &MessageLabel)
 /// Checks that node `n` does not accept a write, or append a deferred one, while its store is full.
 pub(crate) fn on_write_accepted(cluster: &impl Cluster, n: usize) -> Check {
     let node = cluster.node(n);
-    // The state machine layer is exempt, because it buffers client requests and retries them.
-    if !node.faults.store_full || cluster.has_layer() {
+    if !node.faults.store_full {
         return Ok(());
     }
 

@@ -13,7 +13,7 @@ const COUNTED_LATE: u64 = 16 << 10;
 
 /// A node that rejects a write because a queue is full must have a queue that is nearly full.
 pub(crate) fn on_write_rejected(cluster: &impl Cluster, n: usize, why: &str) -> Check {
-    if !cluster.demands(Demand::Reasons) || why != "queue-full" || cluster.has_layer() {
+    if !cluster.demands(Demand::Reasons) || why != "queue-full" {
         return Ok(());
     }
 

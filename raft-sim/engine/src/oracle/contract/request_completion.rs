@@ -34,9 +34,7 @@ impl RequestCompletion {
     /// state machine failed.
     pub(crate) fn on_machine_failed(&self, cluster: &impl Cluster, n: usize) -> Check {
         let node = cluster.node(n);
-        // The state machine layer is exempt, because it buffers client requests and retries them
-        // elsewhere.
-        if !cluster.demands(Demand::Promptness) || cluster.has_layer() || !node.is_leader() {
+        if !cluster.demands(Demand::Promptness) || !node.is_leader() {
             return Ok(());
         }
 
@@ -66,10 +64,8 @@ impl RequestCompletion {
 /// Checks that the halted node `n` has completed every accepted request, except the `applying`
 /// proposals that it emitted for apply.
 pub(crate) fn on_halted(cluster: &impl Cluster, n: usize, applying: usize) -> Check {
-    // With the state machine layer, client requests end together with their node.
-    let proposals =
-        if cluster.has_layer() { 0 } else { cluster.pending_proposals(n).count() - applying };
-    let reads = if cluster.has_layer() { 0 } else { cluster.pending_reads(n).count() };
+    let proposals = cluster.pending_proposals(n).count() - applying;
+    let reads = cluster.pending_reads(n).count();
     let operations = cluster.pending_operations(n);
     if proposals + reads + operations == 0 {
         return Ok(());

@@ -331,37 +331,6 @@ impl Point {
         }
     }
 
-    /// Returns whether this point is unreachable when nodes run the state machine layer, because it
-    /// concerns direct client requests to a node or features that the layer does not use.
-    #[must_use]
-    pub const fn is_below_layer(self) -> bool {
-        matches!(
-            self,
-            Self::ProposalSuperseded
-                | Self::ReadFailed
-                | Self::MajorityGivenUp
-                | Self::AcknowledgedWriteGivenUp
-                | Self::OtherEpochHeard
-                | Self::OldEpochLed
-                | Self::LeaseReadWithoutAll
-                | Self::LeaseReadAfterCrash
-                | Self::FollowerRead
-                | Self::ReadThroughLog
-                | Self::StaleReadRefused
-                | Self::LocalRead
-                | Self::LocalReadNamedIndex
-                | Self::ProposalWaited
-                | Self::ProposalKept
-                | Self::KeptProposalRefused
-                | Self::DeadlinePassed
-                | Self::ProposalQueueFull
-                | Self::ApplyQueueFull
-                | Self::ReadQueueFull
-                | Self::StoreWasFull
-                | Self::DiskForked
-        )
-    }
-
     /// Returns how many of every thousand runs that can reach this point must reach it.
     #[must_use]
     pub const fn per_thousand(self) -> u64 {

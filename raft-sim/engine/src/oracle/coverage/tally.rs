@@ -89,7 +89,6 @@ impl Tally {
     ) {
         let (promises, liberties) = declared;
         let was_hit = |point: Point| marks.get(point as usize).is_some_and(|hits| *hits > 0);
-        let layer = was_hit(Point::SessionOpened);
         let has_groups = was_hit(Point::GroupOpened);
 
         self.runs += 1;
@@ -103,7 +102,7 @@ impl Tally {
                 Asks::ReadsLogBack => promises.reads_log_back,
                 Asks::CommitsAheadOfDisk => promises.commits_ahead_of_disk,
                 Asks::Operable => promises.operable,
-                Asks::Layer => layer,
+                Asks::Layer => unit == Unit::Driver && was_hit(Point::SessionOpened),
                 Asks::LogBytes => was_hit(Point::LogLimitedByBytes),
                 Asks::Chunks => was_hit(Point::SnapshotInChunks),
             };
@@ -114,8 +113,9 @@ impl Tally {
             } else {
                 is_supported
                     && !point.is_out_of_reach(liberties)
-                    && !(layer && point.is_below_layer())
-                    && (unit == Unit::Node || point.shows_in_servers())
+                    && (unit == Unit::Node
+                        || point.shows_in_servers()
+                        || point.asks() == Asks::Layer)
                     && voters >= point.voters_min()
                     && (needs.is_empty() || needs.iter().any(|axis| has(*axis)))
                     && point.needs_all().iter().all(|axis| has(*axis))
@@ -174,9 +174,6 @@ mod tests {
         let mut tally = Tally::default();
         let mut marks = [1; POINTS];
         marks[Point::DuplicateCrossedTerms as usize] = 0;
-        // A run that opens sessions uses the state machine layer, for which fewer low-level points
-        // are expected.
-        marks[Point::SessionOpened as usize] = 0;
 
         for _ in 0..999 {
             add(&mut tally, only(Duplicate), 3, ALL, &marks);

@@ -189,10 +189,6 @@ impl Cluster for FakeCluster {
         64
     }
 
-    fn has_layer(&self) -> bool {
-        false
-    }
-
     fn all_upgraded(&self) -> bool {
         true
     }

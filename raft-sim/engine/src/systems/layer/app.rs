@@ -2,14 +2,16 @@
 //!
 //! The application also records its effects for the checker. That record is not replicated.
 
-use std::sync::{
-    Mutex, MutexGuard, PoisonError,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    panic::resume_unwind,
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use bytes::Bytes;
 use raft_core::{
-    LogIndex,
     rsm::{
         Applying, Codec, Format, Machine, Reader, Scope, SessionId,
         machines::{
@@ -19,19 +21,28 @@ use raft_core::{
     wire::CursorError,
 };
 
-use super::{Command, Deed, Found, Query, Reply};
-use crate::workload::kv::{self, Call};
+use super::{Command, Deed, Found, Query, Reply, model::call_of};
+use crate::workload::kv::Call;
 
 /// The name of the only lock.
 const LOCK: Bytes = Bytes::from_static(b"lock");
 
 /// A state machine with the workload's keys, one lock, and an ephemeral key per registered session.
 #[derive(Debug, Default)]
-pub struct App {
+pub(super) struct App {
     kv: Kv,
     locks: Locks,
     deeds: Mutex<Vec<Deed>>,
-    fails_at: AtomicU64,
+    is_broken: AtomicBool,
+}
+
+/// The payload of a panic that the simulator has injected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Injected {
+    /// Every state machine fails at this command.
+    Poison,
+    /// Only this state machine has failed.
+    Broken,
 }
 
 /// Encodes a workload key as a key of the store.
@@ -73,9 +84,9 @@ impl App {
         self.deeds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes the state machine panic when it applies the command at `index`.
-    pub(super) fn fail_at(&self, index: LogIndex) {
-        self.fails_at.store(index.0, Ordering::Relaxed);
+    /// Sets whether the state machine panics at its next command.
+    pub(super) fn set_broken(&self, is_broken: bool) {
+        self.is_broken.store(is_broken, Ordering::Relaxed);
     }
 
     /// Returns the sessions that own an ephemeral key.
@@ -150,19 +161,17 @@ impl Machine for App {
     type Answer = Found;
 
     fn apply(&mut self, at: &Applying, command: Command) -> Reply {
-        if self.fails_at.load(Ordering::Relaxed) == at.index.0 {
-            // The server catches this injected panic. `resume_unwind` skips the panic hook.
-            std::panic::resume_unwind(Box::new("a command that no machine can carry out"));
-        }
-
-        let index = at.index;
-        let mut reply = Reply { index, swapped: None, lock: None };
+        let mut reply = Reply { op: None, swapped: None, lock: None };
         match (command, at.session) {
-            (Command::Call(bytes), _) => {
-                if let Some(kv::Command { op, call }) = kv::Command::decode(&bytes) {
-                    self.record(Deed::Ran { op, index });
-                    reply.swapped = self.call(at, &call);
-                }
+            // The server catches these panics. `resume_unwind` skips the panic hook.
+            (Command::Poison, _) => resume_unwind(Box::new(Injected::Poison)),
+            _ if self.is_broken.load(Ordering::Relaxed) => {
+                resume_unwind(Box::new(Injected::Broken))
+            }
+            (Command::Call(op), _) => {
+                self.record(Deed::Ran { op, index: at.index });
+                reply.op = Some(op);
+                reply.swapped = self.call(at, &call_of(op));
             }
             (Command::Register, Some(session)) => {
                 let key = member(session);
@@ -216,13 +225,14 @@ impl Machine for App {
 impl Codec for Command {
     fn write(&self, out: &mut Vec<u8>) {
         match self {
-            Self::Call(bytes) => {
+            Self::Call(op) => {
                 out.push(0);
-                bytes.write(out);
+                op.write(out);
             }
             Self::Register => out.push(1),
             Self::Acquire => out.push(2),
             Self::Release => out.push(3),
+            Self::Poison => out.push(4),
         }
     }
 
@@ -232,6 +242,7 @@ impl Codec for Command {
             1 => Self::Register,
             2 => Self::Acquire,
             3 => Self::Release,
+            4 => Self::Poison,
             other => return Err(CursorError::Tag(other)),
         })
     }
@@ -239,13 +250,13 @@ impl Codec for Command {
 
 impl Codec for Reply {
     fn write(&self, out: &mut Vec<u8>) {
-        self.index.write(out);
+        self.op.write(out);
         self.swapped.write(out);
         self.lock.write(out);
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, CursorError> {
-        Ok(Self { index: from.read()?, swapped: from.read()?, lock: from.read()? })
+        Ok(Self { op: from.read()?, swapped: from.read()?, lock: from.read()? })
     }
 }
 

@@ -1,9 +1,9 @@
 //! The clients of one node, which forward workload operations through `raft_core::client`.
 //!
-//! An operation's id also selects an extra action, such as taking the lock, setting a watch or
-//! changing the session limits. Removing an operation from a schedule removes its action too.
+//! A random number selects how an operation is sent, and an extra action such as taking the lock,
+//! setting a watch or changing the session limits.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use raft_core::{
@@ -16,46 +16,24 @@ use raft_core::{
 };
 
 use super::{
-    App, Asked, Command, Found, News, Outcome, Query, Reply, Rule, Sight, TTL_WRITES,
-    news::{Answered, WatchName},
-    session_model::WINDOW_MIN,
-    talk::LIGHT,
+    App, Asked, Command, Found, News, Outcome, Query, Reply, WatchName, model, talk::LIGHT,
 };
 use crate::{
+    oracle::{Rule, coverage::Point},
     units::Ns,
-    workload::kv::{self, Call},
 };
 
 type Machine = raft_core::rsm::Plain<App>;
 type AnswerOf = Answer<Reply, Found>;
 
-/// Spreads consecutive operation ids over all bits (Fibonacci hashing).
-const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
+/// The smallest session window that a client sets.
+const WINDOW_MIN: u64 = 8;
 
-/// The timeouts of the clients, in nanoseconds.
-#[derive(Clone, Copy)]
-pub(super) struct Timeouts {
-    /// The group's maximum election timeout.
-    election_ns: Ns,
-    /// The time after which a client first retries a request.
-    attempt_ns: Ns,
-    /// The time for which a client retries a request.
-    request_ns: Ns,
-    /// The time to live of a session.
-    ttl_ns: Ns,
-}
+/// The time for which a client retries a request, in election timeouts.
+const REQUEST_ELECTIONS: u64 = 16;
 
-impl Timeouts {
-    /// Chooses timeouts for a group in which a write to a disk takes at least `write_ns`.
-    pub(super) fn new(election_ns: Ns, write_ns: Ns) -> Self {
-        // A retry takes another entry, so early retries would overload a log that is slow already.
-        let attempt_ns = election_ns.max(write_ns.saturating_mul(8));
-        // On fast disks, an outage of a few election timeouts expires only some sessions.
-        let ttl_ns = election_ns.saturating_mul(4).max(write_ns.saturating_mul(TTL_WRITES));
-
-        Self { election_ns, attempt_ns, request_ns: attempt_ns.saturating_mul(16), ttl_ns }
-    }
-}
+/// The time to live of a session, in election timeouts. An outage of a few expires only some sessions.
+const TTL_ELECTIONS: u64 = 4;
 
 /// The purpose of a request, which determines how its result is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,7 +80,8 @@ pub(super) enum ClientOutput {
 /// All clients of one node in one boot.
 pub(super) struct Clients {
     peers: Vec<NodeId>,
-    timeouts: Timeouts,
+    /// The maximum election timeout, after which a client also retries a request.
+    election_ns: Ns,
     seed: u64,
     light: SessionlessClient<Machine>,
     /// The pending workload requests of the client that has no session.
@@ -112,28 +91,22 @@ pub(super) struct Clients {
     clients_created: u64,
     watched: BTreeMap<WatchName, Watch>,
     watches_created: u64,
-    /// The operations whose extra action has already been chosen.
-    seen_ops: BTreeSet<u64>,
     outputs: VecDeque<ClientOutput>,
 }
 
 impl Clients {
     /// Creates the clients for the group of `peers`. `seed` must be unique to this boot.
-    pub(super) fn new(peers: &[NodeId], timeouts: Timeouts, seed: u64) -> Self {
+    pub(super) fn new(peers: &[NodeId], election_ns: Ns, seed: u64) -> Self {
         Self {
             peers: peers.to_vec(),
-            timeouts,
+            election_ns,
             seed,
-            light: SessionlessClient::new(
-                peers_of(peers, timeouts.election_ns),
-                timeouts.attempt_ns,
-            ),
+            light: SessionlessClient::new(peers_of(peers, election_ns), election_ns),
             calls: BTreeMap::new(),
             clients: Vec::new(),
             clients_created: 0,
             watched: BTreeMap::new(),
             watches_created: 0,
-            seen_ops: BTreeSet::new(),
             outputs: VecDeque::new(),
         }
     }
@@ -148,9 +121,11 @@ impl Clients {
         if self.clients.last().is_none_or(|client| client.ended) {
             self.clients_created += 1;
             let nonce = (u128::from(self.seed) << 64) | u128::from(self.clients_created);
-            let Timeouts { election_ns, attempt_ns, request_ns, ttl_ns } = self.timeouts;
+            let election_ns = self.election_ns;
+            let (ttl_ns, request_ns) =
+                (TTL_ELECTIONS * election_ns, REQUEST_ELECTIONS * election_ns);
             let peers = peers_of(&self.peers, election_ns);
-            let driver = SessionClient::new(peers, attempt_ns, (nonce, ttl_ns), request_ns);
+            let driver = SessionClient::new(peers, election_ns, (nonce, ttl_ns), request_ns);
             self.clients.push(Client {
                 number: self.clients_created,
                 driver,
@@ -163,29 +138,16 @@ impl Clients {
         self.clients.len() - 1
     }
 
-    /// Submits a workload operation, whose outcome is reported under the number `caller`.
-    pub(super) fn submit(&mut self, now: Instant, caller: u64, payload: Bytes) {
-        let Some(kv::Command { op, call }) = kv::Command::decode(&payload) else {
-            let answered = Answered { caller, read: false, how: Outcome::Refused };
-            self.report(News::Answered(answered));
-            return;
-        };
-
-        let choice = op.wrapping_mul(GOLDEN_RATIO) >> 32;
-        let until = now.plus(self.timeouts.request_ns);
-        // A retry must not repeat the extra action, which might close another session.
-        if self.seen_ops.insert(op) {
-            self.run_extra_action(now, choice >> 8, until);
-        }
-
-        match call {
-            Call::Get { key } => self.read(caller, key, choice, until),
-            _ => self.write(caller, Command::Call(payload), choice, until),
-        }
+    /// Performs the extra action of an operation, and returns the operation's deadline.
+    fn begin_operation(&mut self, now: Instant, choice: u64) -> Instant {
+        let until = now.plus(REQUEST_ELECTIONS * self.election_ns);
+        self.run_extra_action(now, choice >> 8, until);
+        until
     }
 
-    /// Sends a write, usually in a session.
-    fn write(&mut self, caller: u64, command: Command, choice: u64, until: Instant) {
+    /// Sends a write, usually in a session. Its outcome is reported under the number `caller`.
+    pub(super) fn write(&mut self, now: Instant, caller: u64, command: Command, choice: u64) {
+        let until = self.begin_operation(now, choice);
         let at = self.current_client();
         if choice.is_multiple_of(8) {
             let write = Request::Write(Write::Run(command));
@@ -197,7 +159,8 @@ impl Clients {
     }
 
     /// Reads `key` by setting a watch, without a session, or in a session.
-    fn read(&mut self, caller: u64, key: u32, choice: u64, until: Instant) {
+    pub(super) fn read(&mut self, now: Instant, caller: u64, key: u32, choice: u64) {
+        let until = self.begin_operation(now, choice);
         let at = self.current_client();
         let read_at = |level| ReadRequest { level, ..ReadRequest::default() };
         match choice % 8 {
@@ -327,7 +290,7 @@ impl Clients {
             SessionAction::Opened(session) => {
                 client.session = Some(session);
                 self.report(News::Opened(session));
-                self.report(News::Met(Sight::SessionOpened));
+                self.report(News::Met(Point::SessionOpened));
             }
             SessionAction::Done { caller, result } => {
                 if matches!(caller, Purpose::Write(_))
@@ -348,7 +311,7 @@ impl Clients {
                 let session = client.session;
                 let in_flight = client.unknown_at == Some(now);
                 if reason == SessionEnd::Expired && in_flight {
-                    self.report(News::Met(Sight::ExpiredInFlight));
+                    self.report(News::Met(Point::SessionExpiredInFlight));
                 }
                 if let Some(session) = session {
                     self.report(News::Left(session));
@@ -360,22 +323,20 @@ impl Clients {
     fn on_done(&mut self, client: u64, purpose: Purpose, result: Result<AnswerOf, Failure>) {
         match &result {
             Ok(Answer::Written(Response::Replayed(_))) => {
-                self.report(News::Met(Sight::WriteReplayed))
+                self.report(News::Met(Point::WriteReplayed))
             }
-            Ok(Answer::Written(Response::Skipped)) => self.report(News::Met(Sight::Skipped)),
+            Ok(Answer::Written(Response::Skipped)) => self.report(News::Met(Point::SkipTold)),
             _ => {}
         }
 
         match purpose {
             Purpose::Read(caller) | Purpose::Write(caller) => {
-                let read = matches!(purpose, Purpose::Read(_));
-                self.report(News::Answered(Answered { caller, read, how: outcome(result) }));
+                self.report(News::Answered(caller, outcome(result)));
             }
             Purpose::Watch { id, caller } => {
                 self.activate_watch(client, id, &result);
                 if let Some(caller) = caller {
-                    let how = outcome(result);
-                    self.report(News::Answered(Answered { caller, read: true, how }));
+                    self.report(News::Answered(caller, outcome(result)));
                 }
             }
             Purpose::CheckKey(session) => {
@@ -411,9 +372,9 @@ impl Clients {
 
         match &fired {
             Fired::Changed { key: Some((_, Cause::OwnerEnded)), .. } => {
-                self.report(News::Met(Sight::OwnerEnded))
+                self.report(News::Met(Point::OwnersWatchFired))
             }
-            Fired::LeaderChanged => self.report(News::Met(Sight::LeaderChanged)),
+            Fired::LeaderChanged => self.report(News::Met(Point::LeaderChangedWithWatches)),
             _ => {}
         }
 
@@ -442,14 +403,12 @@ fn peers_of(peers: &[NodeId], election_ns: Ns) -> Peers {
 fn outcome(result: Result<AnswerOf, Failure>) -> Outcome {
     match result {
         Ok(Answer::Written(Response::Reply(reply) | Response::Replayed(reply))) => {
-            let result = reply.swapped.map_or(kv::Reply::Done, |ok| kv::Reply::Swapped { ok });
-            Outcome::Done(result, reply.index)
+            Outcome::Done(model::written(reply.op, reply.swapped))
         }
-        Ok(Answer::Written(Response::Skipped)) => Outcome::Superseded,
         Ok(Answer::Written(Response::ReplyLost { .. })) | Err(Failure::Unknown) => Outcome::Unknown,
-        Ok(Answer::Read { answer: Found::Tokens(value), index }) => {
-            Outcome::Done(kv::Reply::Value { value }, index)
+        Ok(Answer::Read { answer: Found::Tokens(values), .. }) => {
+            Outcome::Done(model::found(values.as_deref()))
         }
-        _ => Outcome::Refused,
+        _ => Outcome::NoEffect,
     }
 }

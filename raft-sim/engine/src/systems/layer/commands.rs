@@ -8,9 +8,11 @@ use raft_core::{
 
 /// A command for the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Command {
-    /// Executes an encoded workload operation.
-    Call(Bytes),
+pub(super) enum Command {
+    /// Executes the workload operation with this number.
+    Call(u64),
+    /// Makes every state machine panic.
+    Poison,
     /// Writes the session's ephemeral key.
     Register,
     /// Acquires the lock, or joins its queue.
@@ -21,18 +23,18 @@ pub enum Command {
 
 /// The result of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reply {
-    /// The index of the command's entry.
-    pub index: LogIndex,
+pub(super) struct Reply {
+    /// The workload operation that has run, or `None` for other commands.
+    pub(super) op: Option<u64>,
     /// Whether a compare-and-set succeeded, or `None` for other commands.
-    pub swapped: Option<bool>,
+    pub(super) swapped: Option<bool>,
     /// The result of a lock command, or `None` for other commands.
-    pub lock: Option<LockReply>,
+    pub(super) lock: Option<LockReply>,
 }
 
 /// A read-only query of the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Query {
+pub(super) enum Query {
     /// Reads the values stored under a workload key.
     Key(u32),
     /// Tests whether this session's ephemeral key exists.
@@ -43,7 +45,7 @@ pub enum Query {
 
 /// The result of a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Found {
+pub(super) enum Found {
     /// The values stored under the key, or `None` if the key does not exist.
     Tokens(Option<Vec<u64>>),
     /// Whether the session's ephemeral key exists.
@@ -54,7 +56,7 @@ pub enum Found {
 
 /// An effect that the state machine records for the checker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Deed {
+pub(super) enum Deed {
     /// The state machine executed a workload operation.
     Ran {
         /// The id of the operation.

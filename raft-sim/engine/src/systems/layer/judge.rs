@@ -8,11 +8,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use raft_core::{LogIndex, NodeId, rsm::SessionId};
 
-use super::{Deed, News, Rule, Sight, WatchName, session_model::SessionModel};
-use crate::subject::{About, Details, Topic};
+use super::{Deed, News, WatchName};
+use crate::{
+    embed::Report,
+    oracle::{Check, Defect, Rule, broken, coverage::Point},
+    subject::{About, Details, Topic},
+};
 
-/// A rule that was checked, and the details of the violation if there was one.
-pub(crate) type Finding = (Rule, Option<Details>);
+/// Returns the report of a check of `rule` at `node`, which has failed if there is a `problem`.
+fn checked(rule: Rule, node: NodeId, problem: Option<Details>) -> Report {
+    let check = match problem {
+        None => Ok(()),
+        Some(details) if rule == Rule::StateMachineRuns => {
+            Defect::StateMachineStopped.at(node, details)
+        }
+        Some(details) => broken(rule, node, details),
+    };
+    Report::Checked(rule, check)
+}
 
 /// The digest of the replicated state at one index, and the first node that reported it.
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +43,7 @@ struct ActiveWatch {
 
 /// The checker's state for one run.
 #[derive(Debug, Default)]
-pub(crate) struct Judge {
+pub(super) struct Judge {
     states: BTreeMap<LogIndex, ReportedState>,
     /// Each change of a key, with the index of its entry.
     changes: BTreeSet<(Bytes, LogIndex)>,
@@ -43,22 +56,11 @@ pub(crate) struct Judge {
     /// The sessions that their clients have given up or lost in a crash.
     abandoned: BTreeSet<SessionId>,
     watches: BTreeMap<(NodeId, WatchName), ActiveWatch>,
-    session_model: SessionModel,
 }
 
 impl Judge {
-    /// Returns a checker if the nodes run the state machine layer.
-    pub(crate) fn of(has_layer: bool) -> Option<Self> {
-        has_layer.then(Self::default)
-    }
-
-    /// Records an entry, and returns whether it is new and certain to run on every state machine.
-    pub(crate) fn record_entry(&mut self, index: LogIndex, stamp: u64, payload: &Bytes) -> bool {
-        self.session_model.record_entry(index, stamp, payload)
-    }
-
     /// Records an event from `node`, and returns the results of the checks that the event triggers.
-    pub(crate) fn observe(&mut self, node: NodeId, news: News) -> Vec<Finding> {
+    pub(super) fn observe(&mut self, node: NodeId, news: News) -> Vec<Report> {
         match news {
             News::Did(Deed::Changed { key, index }) => {
                 self.changes.insert((key, index));
@@ -69,10 +71,13 @@ impl Judge {
                     format!("{session} ends at {index} on {node}, and at {first} elsewhere")
                         .about(&[&session, &node, &index, &first])
                 };
-                return vec![(Rule::Sessions, (first != index).then(details))];
+                return vec![checked(Rule::Sessions, node, (first != index).then(details))];
             }
             News::State { index, digest, owners } => {
                 return self.compare(node, index, digest, &owners);
+            }
+            News::Installed(from, index) => {
+                return self.installed(from, index).into_iter().map(Report::Met).collect();
             }
             News::LimitsSet(index) => {
                 self.limits.insert(index);
@@ -89,7 +94,7 @@ impl Judge {
                     format!("the key of {session}, which is live, is gone at {index}")
                         .about(&[&session, &index])
                 };
-                return vec![(Rule::EphemeralKeys, (!has_ended).then(details))];
+                return vec![checked(Rule::EphemeralKeys, node, (!has_ended).then(details))];
             }
             News::Armed { watch, key, since } => {
                 self.watches.insert((node, watch), ActiveWatch { key, since });
@@ -98,8 +103,10 @@ impl Judge {
                 self.watches.remove(&(node, watch));
             }
             News::Fired { watch, changed_at } => return self.on_fired(node, watch, changed_at),
-            News::Broken { rule, how } => return vec![(rule, Some(Details::quote(how)))],
-            News::Answered(_) | News::Met(_) | News::Did(Deed::Ran { .. }) => {}
+            News::Broken { rule, how } => {
+                return vec![checked(rule, node, Some(Details::quote(how)))];
+            }
+            News::Answered(..) | News::Met(_) | News::Did(Deed::Ran { .. }) => {}
         }
         Vec::new()
     }
@@ -110,18 +117,18 @@ impl Judge {
         node: NodeId,
         watch: WatchName,
         changed_at: Option<LogIndex>,
-    ) -> Vec<Finding> {
+    ) -> Vec<Report> {
         let Some(ActiveWatch { key, since }) = self.watches.remove(&(node, watch)) else {
             return Vec::new();
         };
-        let Some(index) = changed_at else { return vec![(Rule::Watches, None)] };
+        let Some(index) = changed_at else { return vec![checked(Rule::Watches, node, None)] };
 
         let is_valid = index > since && self.changes.contains(&(key, index));
         let details = || {
             format!("a watch since {since} fires for {index}, which changed nothing")
                 .about(&[&since, &index])
         };
-        vec![(Rule::Watches, (!is_valid).then(details))]
+        vec![checked(Rule::Watches, node, (!is_valid).then(details))]
     }
 
     fn has_ended_by(&self, session: SessionId, index: LogIndex) -> bool {
@@ -134,7 +141,7 @@ impl Judge {
         index: LogIndex,
         digest: u64,
         owners: &[SessionId],
-    ) -> Vec<Finding> {
+    ) -> Vec<Report> {
         let ReportedState { digest: known, node: first } =
             *self.states.entry(index).or_insert(ReportedState { digest, node });
         let difference = (known != digest).then(|| {
@@ -149,55 +156,50 @@ impl Judge {
                 .about(&[&node, owner, &index])
         });
 
-        vec![(Rule::SameState, difference), (Rule::EphemeralKeys, leaked_key)]
+        vec![
+            checked(Rule::ApplyOnceInOrder, node, difference),
+            checked(Rule::EphemeralKeys, node, leaked_key),
+        ]
     }
 
     /// Returns the coverage points reached when a snapshot advances a node from `from` to `index`.
-    pub(crate) fn installed(&self, from: LogIndex, index: LogIndex) -> Vec<Sight> {
+    fn installed(&self, from: LogIndex, index: LogIndex) -> Vec<Point> {
         let carried =
             |session: &SessionId| session.0 <= index.0 && !self.has_ended_by(*session, index);
 
         let mut points = Vec::new();
         if self.opened.keys().any(carried) {
-            points.push(Sight::SnapshotWithSessions);
+            points.push(Point::SnapshotWithSessions);
         }
         if from < index && self.limits.range(from.next()..=index).next().is_some() {
-            points.push(Sight::LimitsBySnapshot);
+            points.push(Point::LimitsBySnapshot);
         }
         points
     }
 
     /// Drops the watches of a crashed node's clients, and marks their sessions as abandoned.
-    pub(crate) fn crashed(&mut self, node: NodeId) {
+    pub(super) fn crashed(&mut self, node: NodeId) {
         self.watches.retain(|(at, _), _| *at != node);
         let own = self.opened.iter().filter(|(_, at)| **at == node);
         self.abandoned.extend(own.map(|(session, _)| *session));
     }
 
-    /// Returns an unmet liveness goal: a watch that has yet to fire on a node selected by `is_checked`,
-    /// or an abandoned session of any node that has yet to end.
-    pub(crate) fn unmet_obligation(
-        &self,
-        is_checked: impl Fn(NodeId) -> bool,
-    ) -> Option<(Rule, Details)> {
+    /// Checks that no watch has yet to fire, and that no abandoned session has yet to end.
+    pub(super) fn check_goals(&self) -> Check {
         for ((node, _), ActiveWatch { key, since }) in &self.watches {
-            if !is_checked(*node) {
-                continue;
-            }
-
             let later = (key.clone(), since.next())..=(key.clone(), LogIndex(u64::MAX));
             if let Some((_, index)) = self.changes.range(later).next() {
                 let details = format!("{node} has a watch since {since} that {index} did not fire")
                     .about(&[node, since, index]);
-                return Some((Rule::Watches, details));
+                return broken(Rule::Watches, *node, details);
             }
         }
 
-        let alive = self.abandoned.iter().find(|session| !self.ended.contains_key(session))?;
-        Some((
-            Rule::Sessions,
-            format!("the client of {alive} is gone, and it does not end").about(&[alive]),
-        ))
+        let alive = self.abandoned.iter().find(|session| !self.ended.contains_key(session));
+        alive.map_or(Ok(()), |alive| {
+            let text = format!("the client of {alive} is gone, and it does not end");
+            broken(Rule::Sessions, None, text.about(&[alive]))
+        })
     }
 }
 
@@ -210,16 +212,15 @@ mod tests {
     const SESSION: SessionId = SessionId(3);
 
     fn broken(checker: &mut Judge, node: u64, news: News) -> Vec<Rule> {
-        let findings = checker.observe(NodeId(node), news);
-        findings
-            .into_iter()
-            .filter(|(_, details)| details.is_some())
-            .map(|(rule, _)| rule)
-            .collect()
+        let rule_of = |report| match report {
+            Report::Checked(_, Err(broken)) => Some(broken.rule),
+            _ => None,
+        };
+        checker.observe(NodeId(node), news).into_iter().filter_map(rule_of).collect()
     }
 
     fn unmet_rule(checker: &Judge) -> Option<Rule> {
-        checker.unmet_obligation(|_| true).map(|(rule, _)| rule)
+        checker.check_goals().err().map(|broken| broken.rule)
     }
 
     fn ended(index: u64) -> News {
@@ -239,12 +240,18 @@ mod tests {
     }
 
     #[test]
+    fn a_state_machine_that_stops_breaks_a_rule_of_its_own() {
+        let stop = News::Broken { rule: Rule::StateMachineRuns, how: "a gap".to_owned() };
+        assert_eq!(broken(&mut Judge::default(), 1, stop), [Rule::StateMachineRuns]);
+    }
+
+    #[test]
     fn states_agree_at_equal_indexes() {
         let mut checker = Judge::default();
         let state = |digest| News::State { index: LogIndex(5), digest, owners: Vec::new() };
         assert_eq!(broken(&mut checker, 1, state(7)), []);
         assert_eq!(broken(&mut checker, 2, state(7)), []);
-        assert_eq!(broken(&mut checker, 3, state(8)), [Rule::SameState]);
+        assert_eq!(broken(&mut checker, 3, state(8)), [Rule::ApplyOnceInOrder]);
     }
 
     #[test]
@@ -287,7 +294,6 @@ mod tests {
 
         checker.observe(NODE, changed(6));
         assert_eq!(unmet_rule(&checker), Some(Rule::Watches));
-        assert_eq!(checker.unmet_obligation(|_| false), None);
 
         assert_eq!(broken(&mut checker, 1, fired(6)), []);
         assert_eq!(unmet_rule(&checker), None);
@@ -314,8 +320,8 @@ mod tests {
 
         let installed = |from, index| checker.installed(LogIndex(from), LogIndex(index));
         assert_eq!(installed(0, 2), []);
-        assert_eq!(installed(0, 3), [Sight::SnapshotWithSessions]);
-        assert_eq!(installed(0, 4), [Sight::SnapshotWithSessions, Sight::LimitsBySnapshot]);
-        assert_eq!(installed(4, 9), [Sight::SnapshotWithSessions]);
+        assert_eq!(installed(0, 3), [Point::SnapshotWithSessions]);
+        assert_eq!(installed(0, 4), [Point::SnapshotWithSessions, Point::LimitsBySnapshot]);
+        assert_eq!(installed(4, 9), [Point::SnapshotWithSessions]);
     }
 }

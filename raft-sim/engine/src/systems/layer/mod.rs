@@ -1,78 +1,102 @@
-//! Simulates the state machine layer (`raft_core::rsm`) with its sessions, watches and clients.
+//! The system `layer`: the state machine layer (`raft_core::rsm`) with its sessions, watches and
+//! clients, as a driver like those that users test.
 //!
-//! Each node of the system `layer` runs a replica, a request handler and its own clients. These
-//! clients forward the workload's operations to the group, so the history is checked end to end.
-//! Separate rules check the replicated state, snapshots, sessions, watches and ephemeral keys.
-//!
-//! Without the feature `layer`, uninhabited types replace those that the simulated world uses.
+//! Each process runs a replica, a request handler and its own clients. These clients forward the
+//! simulator's requests to the group, so the replies are checked end to end. Separate rules check the
+//! replicated state, snapshots, sessions, watches and ephemeral keys.
 
-#[cfg(not(feature = "layer"))]
-mod absent;
-#[cfg(feature = "layer")]
 mod app;
-#[cfg(feature = "layer")]
 mod clients;
-#[cfg(feature = "layer")]
 mod commands;
-#[cfg(feature = "layer")]
+mod driver;
 mod judge;
-#[cfg(feature = "layer")]
+mod model;
 mod news;
-mod rules;
-#[cfg(feature = "layer")]
 mod server;
-#[cfg(feature = "layer")]
-mod session_model;
-#[cfg(feature = "layer")]
+mod store;
 mod talk;
 
-#[cfg(not(feature = "layer"))]
-pub(crate) use absent::{Judge, Server};
-#[cfg(not(feature = "layer"))]
-pub use absent::{News, Talk};
-#[cfg(feature = "layer")]
-pub use {
-    app::App,
+use core::cell::RefCell;
+
+use self::{
+    app::{App, Injected},
     commands::{Command, Deed, Found, Query, Reply},
-    news::{Answered, News, Outcome, WatchName},
-    talk::{Asked, Talk},
+    judge::Judge,
+    model::Reference,
+    news::{News, Outcome, WatchName},
+    talk::{Asked, Line, Packets, Talk},
 };
-#[cfg(feature = "layer")]
-pub(crate) use {judge::Judge, server::Server};
+use crate::{
+    embed::{self, Activity, Application, MainTask},
+    oracle::Check,
+    outcome::{RunOptions, RunOutcome},
+    schedule::Schedule,
+    system::{RunDriver, System},
+};
 
-use raft_core::{NodeId, Output};
+/// The activities that test only a driver's own codec and store. The checker compares whole states,
+/// which makes inspections unnecessary.
+const EXCLUDED: [Activity; 4] =
+    [Activity::Inspections, Activity::DamagedFrames, Activity::CorruptFiles, Activity::Backlogs];
 
-pub use rules::{Rule, Sight};
-
-/// An upper bound on the bytes that wrap a command: the entry's tag, session and serial numbers.
-pub(crate) const WRAPPER_BYTES_MAX: u64 = 64;
-
-/// The number of consecutive writes to a disk that a session outlasts. The keep-alives of all clients
-/// then leave room in the log even of a leader that replicates one entry at a time.
-pub(crate) const TTL_WRITES: u64 = 120;
-
-/// The data that a failing install gives to the layer in place of a snapshot.
-pub(crate) const CORRUPT_IMAGE: &[u8] = b"corrupt";
-
-/// The address of a client that runs on a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Line {
-    /// The node on which the client runs.
-    pub node: NodeId,
-    /// The boot of the node in which the client was created.
-    pub boot: u64,
-    /// The client's number within the boot. Client 0 has no session.
-    pub number: u64,
+/// Returns the system `layer`.
+#[must_use]
+pub fn system() -> System {
+    let mut system = System::driven_by("layer", &Layer);
+    system.profile = "mixed";
+    system.constructed_by(|_| "raft_sim::layer::system()".to_owned())
 }
 
-/// An output of a server.
 #[derive(Debug)]
-#[cfg_attr(not(feature = "layer"), expect(dead_code, reason = "no server exists"))]
-pub(crate) enum Out {
-    /// An output of the Raft node, including work for its state machine.
-    Node(Output),
-    /// A message to send to another node.
-    Send(NodeId, Talk),
-    /// An event to report to the simulated world.
-    News(News),
+struct Layer;
+
+/// The state that all processes of a run share.
+#[derive(Default)]
+struct Shared {
+    judge: RefCell<Judge>,
+    packets: RefCell<Packets>,
+}
+
+impl Application for Shared {
+    fn check_goals(&self) -> Check {
+        self.judge.borrow().check_goals()
+    }
+}
+
+impl RunDriver for Layer {
+    fn run(&self, schedule: &Schedule, options: &RunOptions) -> RunOutcome {
+        let (plan, shared) = (&schedule.plan, &Shared::default());
+        let start = move |host| -> MainTask<'_> {
+            Box::pin(async move {
+                driver::run(host, plan, shared).await.map_err(|error| error.to_string())
+            })
+        };
+
+        let model = Box::new(Reference::default());
+        embed::run_erased(&start, Some(shared), model, &EXCLUDED, schedule, options)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        oracle::coverage::Point,
+        outcome::Verdict,
+        schedule::{Fault, swarm},
+    };
+
+    #[test]
+    fn the_group_skips_poison_commands_and_recovers() {
+        let mut skipped = 0;
+        for seed in 0..4 {
+            let mut schedule = swarm::schedule(swarm::plan("driver", seed).unwrap(), seed, "layer");
+            schedule.faults.iter_mut().step_by(8).for_each(|timed| timed.fault = Fault::Poison {});
+
+            let outcome = system().run(&schedule, &RunOptions::default());
+            assert_eq!(outcome.verdict, Verdict::Clean, "seed {seed}");
+            skipped += outcome.stats.hits(Point::EntrySkipped);
+        }
+        assert!(skipped > 0);
+    }
 }

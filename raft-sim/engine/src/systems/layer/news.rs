@@ -1,44 +1,31 @@
-//! The events that a node reports to the simulated world: request outcomes and input for checks.
+//! The events that a node reports to its driver: request outcomes and input for checks.
 
 use bytes::Bytes;
 use raft_core::{LogIndex, rsm::SessionId};
 
-use super::{Deed, Rule, Sight};
-use crate::workload::kv::Reply;
+use super::Deed;
+use crate::oracle::{Rule, coverage::Point};
 
 /// The outcome of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// The request succeeded. Contains the reply, and the index of the write or of the state read.
-    Done(Reply, LogIndex),
+pub(super) enum Outcome {
+    /// The request succeeded with this reply.
+    Done(Vec<u8>),
     /// The request had no effect and never will.
-    Refused,
-    /// The group skipped the command.
-    Superseded,
+    NoEffect,
     /// The request may have taken effect, or may still do so.
     Unknown,
 }
 
-/// The completion of a workload request.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answered {
-    /// The number that the node assigned when it accepted the request.
-    pub caller: u64,
-    /// Whether the request was a read.
-    pub read: bool,
-    /// The outcome of the request.
-    pub how: Outcome,
-}
-
 /// Identifies a watch within a node by the client's number and that client's number for the watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct WatchName(pub u64, pub u64);
+pub(super) struct WatchName(pub(super) u64, pub(super) u64);
 
-/// An event that a node reports to the simulated world.
+/// An event that a node reports to its driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum News {
-    /// A workload request has completed.
-    Answered(Answered),
+pub(super) enum News {
+    /// The workload request with this number has completed.
+    Answered(u64, Outcome),
     /// The state machine recorded an effect.
     Did(Deed),
     /// The entry at this index sets the session limits.
@@ -52,6 +39,8 @@ pub enum News {
         /// The sessions that own an ephemeral key.
         owners: Vec<SessionId>,
     },
+    /// A snapshot has advanced the state machine from the first index to the second.
+    Installed(LogIndex, LogIndex),
     /// A client on this node opened a session.
     Opened(SessionId),
     /// A client began to close its session, or learned that the session has ended.
@@ -83,7 +72,7 @@ pub enum News {
         changed_at: Option<LogIndex>,
     },
     /// The run reached a coverage point.
-    Met(Sight),
+    Met(Point),
     /// The node detected a violation.
     Broken {
         /// The violated rule.

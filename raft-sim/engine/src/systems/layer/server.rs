@@ -1,29 +1,33 @@
 //! One node of the system `layer`: both halves of a replica, a request handler and local clients.
 //!
-//! The simulator decides when the state machine half advances, as if that half ran on its own,
+//! The driver decides when the state machine half advances, as if that half ran on its own,
 //! arbitrarily slow thread. This module also models connections: clients learn of a server's
 //! restart, and every second watch event is retransmitted until acknowledged. The other events may
 //! be lost, because real hosts may drop events too.
 
-use core::{fmt, panic::AssertUnwindSafe};
+use core::panic::AssertUnwindSafe;
 use std::{
     collections::{BTreeMap, VecDeque},
-    panic::catch_unwind,
+    panic::{catch_unwind, resume_unwind},
 };
 
 use bytes::Bytes;
 use raft_core::{
-    Accepted, Boot, EntryKind, Input, Instant, LogIndex, Node, NodeId, Options, Output, Rejected,
-    SnapshotMeta,
+    Accepted, Boot, Change, ChangeError, ConfigChange, Input, Instant, Node, NodeId, Options,
+    Output, Rejected, Role, SnapshotMeta, SnapshotTaken,
     client::{Answer, RequestHandler, Tag},
-    rsm::{Event, Job, MachineHalf, Plain, ProtocolHalf, Replica, Stop, Work},
+    rsm::{Event, Job, MachineHalf, Plain, ProtocolHalf, Replica, StartError, Stop, Work},
 };
 
 use super::{
-    App, CORRUPT_IMAGE, Found, Line, News, Out, Reply, Rule, Talk,
-    clients::{ClientOutput, Clients, Timeouts},
+    App, Command, Found, Injected, Line, News, Reply, Talk,
+    clients::{ClientOutput, Clients},
 };
-use crate::{digest::Digest, units::Ns};
+use crate::{
+    digest::Digest,
+    oracle::{Rule, coverage::Point},
+    units::Ns,
+};
 
 type Machine = Plain<App>;
 
@@ -33,35 +37,32 @@ const SET_LIMITS: u8 = 7;
 /// The client and the tag of a pending request.
 type Caller = (Line, Tag);
 
-/// The condition under which a queued job of the state machine may run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum RunWhen {
-    /// The job may run as soon as it is first in the queue.
-    Now,
-    /// The simulator has completed the apply up to this index.
-    Applied(LogIndex),
-    /// The simulator takes the snapshot with this id.
-    Taken(u64),
-    /// The simulator installs the snapshot at this index.
-    Installed(LogIndex),
+/// An output of a server.
+pub(super) enum Out {
+    /// An output of the Raft node that concerns neither the state machine nor a client.
+    Node(Output),
+    /// A snapshot to write: its data, its metadata and the report for the node.
+    Save(Bytes, Box<SnapshotMeta>, SnapshotTaken),
+    /// The state machine waits for the data of this snapshot.
+    Load(Box<SnapshotMeta>),
+    Send(NodeId, Talk),
+    News(News),
 }
 
 /// The state machine layer of one node during one boot.
-pub(crate) struct Server {
+pub(super) struct Server {
     id: NodeId,
     boot: u64,
     protocol: ProtocolHalf<Machine>,
     machine: MachineHalf<Machine>,
-    jobs: VecDeque<(RunWhen, Job<Machine>)>,
-    /// The index up to which the simulator allows the state machine to apply entries.
-    applied: LogIndex,
+    jobs: VecDeque<Job<Machine>>,
+    /// The latest panic of the state machine.
+    failure: Option<Injected>,
+    poisons_next_write: bool,
     handler: RequestHandler<Machine, Caller>,
     clients: Clients,
     /// The number of workload requests received so far.
     submitted: u64,
-    images: BTreeMap<u64, Bytes>,
-    /// The metadata of the snapshot whose data the state machine is waiting for.
-    awaited_snapshot: Option<Box<SnapshotMeta>>,
     /// The watch events to retransmit until they are acknowledged, by number.
     unacknowledged: BTreeMap<u64, (Caller, Answer<Reply, Found>)>,
     events_sent: u64,
@@ -73,58 +74,40 @@ pub(crate) struct Server {
     /// Whether the node has emitted `Output::Halted`, which is its last output.
     has_halted: bool,
     now: Instant,
-    /// The lowest log index written since the last call of `take_log_from`, or 0 if none was.
-    log_from: LogIndex,
-}
-
-impl fmt::Debug for Server {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Server")
-            .field("node", self.protocol.node())
-            .field("machine", self.machine.machine())
-            .field("applied", &self.machine.applied())
-            .field("stopped", &self.machine.stopped())
-            .field("jobs", &self.jobs.len())
-            .finish_non_exhaustive()
-    }
 }
 
 impl Server {
-    /// Starts a replica from its disk. Its clients know all `nodes`, members or not, and that a write
-    /// to a disk takes at least `write_ns`.
-    ///
-    /// # Errors
-    /// Returns the error message of `Replica::boot` if the replica cannot start.
-    pub(crate) fn boot(
+    /// Starts a replica from its disk. Its clients know all `nodes`, members or not, and derive their
+    /// nonces from `seed`.
+    pub(super) fn boot(
         options: Options,
         boot: Boot,
         image: Bytes,
         nodes: &[NodeId],
-        write_ns: Ns,
+        seed: u64,
         now: Instant,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, StartError> {
         let id = boot.hard_state.node;
-        let number = boot.boot_id.0;
-        let seed = boot.seed;
+        // Each disk counts its boots from the start.
+        let number = (boot.hard_state.incarnation.0 << 32) | boot.boot_id.0;
         let election_ns = options.election_max_ns;
         let handler = RequestHandler::new(&options);
 
         let image = (!image.is_empty()).then_some(image);
-        let replica = Replica::boot(options, boot, Plain(App::default()), image, now);
-        let (protocol, machine) = replica.map_err(|error| error.to_string())?.split();
+        let (protocol, machine) =
+            Replica::boot(options, boot, Plain(App::default()), image, now)?.split();
 
         Ok(Self {
             id,
             boot: number,
-            applied: machine.applied(),
             protocol,
             machine,
             jobs: VecDeque::new(),
+            failure: None,
+            poisons_next_write: false,
             handler,
-            clients: Clients::new(nodes, Timeouts::new(election_ns, write_ns), seed),
+            clients: Clients::new(nodes, election_ns, seed),
             submitted: 0,
-            images: BTreeMap::new(),
-            awaited_snapshot: None,
             unacknowledged: BTreeMap::new(),
             events_sent: 0,
             retransmit_at: now,
@@ -133,101 +116,113 @@ impl Server {
             out: VecDeque::new(),
             has_halted: false,
             now,
-            log_from: LogIndex::ZERO,
         })
     }
 
-    pub(crate) const fn node(&self) -> &Node {
+    pub(super) const fn node(&self) -> &Node {
         self.protocol.node()
     }
 
-    /// Passes an input to the Raft node.
-    pub(crate) fn step(&mut self, now: Instant, input: Input) -> Result<Accepted, Rejected> {
+    /// Sets the time of the following calls.
+    pub(super) const fn set_time(&mut self, now: Instant) {
         self.now = now;
-        self.with_protocol(|protocol, _| protocol.step(now, input))
     }
 
-    /// Returns the lowest log index written since the previous call, or 0 if none was.
-    pub(crate) fn take_log_from(&mut self) -> LogIndex {
-        let settled = self.protocol.take_settled();
-        self.note_log(settled.log_from);
-        core::mem::take(&mut self.log_from)
+    pub(super) fn step(&mut self, input: Input) -> Result<Accepted, Rejected> {
+        self.protocol.step(self.now, input)
     }
 
-    fn note_log(&mut self, from: LogIndex) {
-        if from > LogIndex::ZERO && (self.log_from == LogIndex::ZERO || from < self.log_from) {
-            self.log_from = from;
-        }
+    pub(super) fn change(&mut self, change: ConfigChange) -> Result<Change, ChangeError> {
+        self.protocol.change(self.now, change)
     }
 
-    /// Runs `work` on the protocol half, and records the index from which `work` extended the log.
-    fn with_protocol<T>(
-        &mut self,
-        work: impl FnOnce(&mut ProtocolHalf<Machine>, &mut RequestHandler<Machine, Caller>) -> T,
-    ) -> T {
-        let settled = self.protocol.take_settled();
-        self.note_log(settled.log_from);
+    /// Makes a client send the write `op`. Returns the number under which its outcome is reported.
+    pub(super) fn write(&mut self, op: u64, choice: u64) -> u64 {
+        let is_poison = core::mem::take(&mut self.poisons_next_write);
+        let command = if is_poison { Command::Poison } else { Command::Call(op) };
 
-        let last = self.node().last().index;
-        let result = work(&mut self.protocol, &mut self.handler);
-        if self.node().last().index > last {
-            self.note_log(last.next());
-        }
-        result
-    }
-
-    /// Submits a workload operation. Returns the number under which its outcome will be reported.
-    pub(crate) fn submit(&mut self, now: Instant, payload: Bytes) -> u64 {
-        self.now = now;
         self.submitted += 1;
-        self.clients.submit(now, self.submitted, payload);
+        self.clients.write(self.now, self.submitted, command, choice);
         self.submitted
     }
 
-    /// Lets the state machine apply the entries up to `upto`.
-    pub(crate) fn applied(&mut self, now: Instant, upto: LogIndex) {
-        self.now = now;
-        self.applied = self.applied.max(upto);
-        self.run_due_jobs();
+    /// Makes a client read `key`. Returns the number under which the outcome is reported.
+    pub(super) fn read(&mut self, key: u32, choice: u64) -> u64 {
+        self.submitted += 1;
+        self.clients.read(self.now, self.submitted, key, choice);
+        self.submitted
     }
 
-    /// Runs queued jobs in order until one has to wait.
-    fn run_due_jobs(&mut self) {
-        let applied = self.applied;
-        let due = |condition: &RunWhen| match condition {
-            RunWhen::Now => true,
-            RunWhen::Applied(upto) => *upto <= applied,
-            RunWhen::Taken(_) | RunWhen::Installed(_) => false,
+    pub(super) const fn poison_next_write(&mut self, is_on: bool) {
+        self.poisons_next_write = is_on;
+    }
+
+    /// Sets whether this state machine panics at its next command.
+    pub(super) fn break_machine(&self, is_on: bool) {
+        self.machine.machine().0.set_broken(is_on);
+    }
+
+    fn has_failed(&self, cause: Injected) -> bool {
+        !self.has_halted && self.machine.stopped().is_some() && self.failure == Some(cause)
+    }
+
+    /// Returns whether the state machine has failed at a command that others can apply.
+    pub(super) fn is_broken(&self) -> bool {
+        self.has_failed(Injected::Broken)
+    }
+
+    /// Returns whether the node leads, and its state machine has failed at a poison command.
+    pub(super) fn needs_skip(&self) -> bool {
+        self.node().role() == Role::Leader && self.has_failed(Injected::Poison)
+    }
+
+    pub(super) fn has_jobs(&self) -> bool {
+        !self.has_halted && !self.jobs.is_empty()
+    }
+
+    /// Lets the state machine run its next job.
+    pub(super) fn run_job(&mut self) {
+        let Some(job) = self.jobs.pop_front() else { return };
+        let Some(Output::Apply(apply)) = job.output() else {
+            self.on_machine(|machine| machine.run(job));
+            return;
         };
-        while self.jobs.front().is_some_and(|(condition, _)| due(condition)) {
-            self.run_next_job();
-        }
-    }
 
-    /// Runs queued jobs up to and including the job with the condition `last`.
-    fn run_jobs_until(&mut self, last: RunWhen) {
-        while let Some(condition) = self.run_next_job() {
-            if condition == last {
-                return;
+        if apply.skipped {
+            self.out.push_back(Out::News(News::Met(Point::EntrySkipped)));
+        }
+        for (_, at) in apply.commands() {
+            if at.entry.payload.first() == Some(&SET_LIMITS) {
+                self.out.push_back(Out::News(News::LimitsSet(at.position.index)));
             }
         }
+
+        let from = self.machine.applied();
+        self.on_machine(|machine| machine.run(job));
+        if self.machine.applied() > from {
+            self.report_state();
+        }
     }
 
-    fn run_next_job(&mut self) -> Option<RunWhen> {
-        let (condition, job) = self.jobs.pop_front()?;
+    /// Runs `work` and reports its effects. Returns `None` after an injected panic.
+    fn on_machine<T>(&mut self, work: impl FnOnce(&mut MachineHalf<Machine>) -> T) -> Option<T> {
         // After a panic, `MachineHalf` itself must stop calling the state machine.
-        let ran = catch_unwind(AssertUnwindSafe(|| self.machine.run(job))).is_ok();
+        let result = catch_unwind(AssertUnwindSafe(|| work(&mut self.machine)));
+        let result = result.map_err(|payload| match payload.downcast::<Injected>() {
+            Ok(failure) => {
+                self.failure = Some(*failure);
+                self.out.push_back(Out::News(News::Met(Point::MachineFailed)));
+            }
+            Err(payload) => resume_unwind(payload),
+        });
+        self.drain_machine();
 
         // Drop the effects of a partly applied entry, because a restart undoes them.
         let done = self.machine.applied();
         let effects = self.machine.machine().0.take_effects();
         let effects = effects.into_iter().filter(|effect| effect.index() <= done);
         self.out.extend(effects.map(|effect| Out::News(News::Did(effect))));
-
-        if ran && matches!(condition, RunWhen::Applied(_)) {
-            self.report_state();
-        }
-        Some(condition)
+        result.ok()
     }
 
     fn report_state(&mut self) {
@@ -245,54 +240,27 @@ impl Server {
         self.out.push_back(Out::News(News::State { index, digest: digest.value(), owners }));
     }
 
-    /// Injects a panic at the entry `index`, and runs the jobs before the next snapshot install.
-    pub(crate) fn fail(&mut self, now: Instant, index: LogIndex) {
-        self.now = now;
-        self.machine.machine().0.fail_at(index);
-        while self
-            .jobs
-            .front()
-            .is_some_and(|(condition, _)| !matches!(condition, RunWhen::Installed(_)))
-        {
-            self.run_next_job();
-        }
-    }
-
-    /// Takes the snapshot `id` and returns its data, which is empty if none was produced.
-    pub(crate) fn image(&mut self, id: u64) -> Bytes {
-        self.run_jobs_until(RunWhen::Taken(id));
-        self.drain_machine();
-        self.images.remove(&id).unwrap_or_default()
-    }
-
-    /// Installs the snapshot at `index` in the state machine.
-    pub(crate) fn install(&mut self, index: LogIndex, image: Bytes) {
-        // A repeated install has run its job already.
-        let job = RunWhen::Installed(index);
-        if self.jobs.iter().any(|(condition, _)| *condition == job) {
-            self.run_jobs_until(job);
-        }
-        self.drain_machine();
-        if image == CORRUPT_IMAGE {
-            return self.install_corrupt(image);
-        }
-        self.applied = self.applied.max(index);
-
-        let awaited = self.awaited_snapshot.take();
-        let Some(meta) = awaited.filter(|meta| meta.index() == index) else { return };
-        if let Err(error) = self.machine.install(&meta, image) {
+    /// Installs a snapshot that the state machine has asked for, unless it now waits for a newer one.
+    pub(super) fn install(&mut self, meta: &SnapshotMeta, image: Bytes) {
+        let from = self.machine.applied();
+        if let Some(Err(error)) = self.on_machine(|machine| machine.install(meta, image)) {
             let how = format!("a snapshot cannot be installed: {error}");
-            self.report_violation(Rule::Snapshots, how);
-        } else {
+            self.report_violation(Rule::SnapshotAgrees, how);
+        } else if self.machine.applied() > from {
+            self.out.push_back(Out::News(News::Installed(from, meta.index())));
             self.report_state();
         }
     }
 
-    /// Checks that the state machine rejects `image`. It then keeps waiting for its snapshot.
-    fn install_corrupt(&mut self, image: Bytes) {
-        let Some(meta) = &self.awaited_snapshot else { return };
-        if self.machine.install(meta, image).is_ok() {
-            self.report_violation(Rule::Snapshots, "a corrupt snapshot is accepted".to_owned());
+    /// Checks that the state machine rejects corrupt data. It then keeps waiting for its snapshot.
+    pub(super) fn install_corrupt(&mut self, meta: &SnapshotMeta) {
+        let from = self.machine.applied();
+        let result = self.machine.install(meta, Bytes::from_static(b"corrupt"));
+        if result.is_ok() && self.machine.applied() != from {
+            self.report_violation(
+                Rule::SnapshotAgrees,
+                "a corrupt snapshot is accepted".to_owned(),
+            );
         }
     }
 
@@ -301,14 +269,11 @@ impl Server {
     }
 
     /// Handles a message from a client or server on the node `from`.
-    pub(crate) fn receive(&mut self, now: Instant, from: NodeId, talk: Talk) {
-        self.now = now;
+    pub(super) fn receive(&mut self, from: NodeId, talk: Talk) {
+        let now = self.now;
         match talk {
             Talk::Ask(line, tag, request) => {
-                let submit = |protocol: &mut _, handler: &mut RequestHandler<Machine, Caller>| {
-                    handler.ask_half(now, protocol, (line, tag), request);
-                };
-                self.with_protocol(submit);
+                self.handler.ask_half(now, &mut self.protocol, (line, tag), request);
             }
             Talk::Tell { to, boot, tag, answer, notice } => {
                 if let Some(notice) = notice {
@@ -384,41 +349,29 @@ impl Server {
 
     fn on_event(&mut self, event: Event<Machine>) {
         match self.handler.pass(event) {
-            Some(Event::Output(output)) => {
-                // The request handler reports these results to clients.
-                let is_for_client = matches!(
-                    output,
-                    Output::Outcome { .. }
-                        | Output::ReadFailed { .. }
-                        | Output::ReadReady { .. }
-                        | Output::Admitted { .. }
-                );
-                if !is_for_client {
-                    self.out.push_back(Out::Node(output));
-                }
-            }
+            Some(Event::Output(output)) => self.out.push_back(Out::Node(output)),
             Some(Event::Save(save)) => {
-                let id = save.id.number();
-                self.images.insert(id, save.finish().0);
+                let (data, meta, taken) = save.finish();
+                self.out.push_back(Out::Save(data, Box::new(meta), taken));
             }
-            Some(Event::Load(meta)) => self.awaited_snapshot = Some(meta),
+            Some(Event::Load(meta)) => self.out.push_back(Out::Load(meta)),
             Some(Event::Stopped(Stop::Panicked { .. })) => {}
             Some(Event::Stopped(stop)) => {
-                self.report_violation(Rule::Works, format!("the machine stops: {stop}"));
+                self.report_violation(Rule::StateMachineRuns, format!("the machine stops: {stop}"));
             }
             Some(Event::Unwritable(error)) => {
-                self.report_violation(Rule::Snapshots, format!("no image: {error}"));
+                self.report_violation(Rule::SnapshotAgrees, format!("no image: {error}"));
             }
             _ => {}
         }
     }
 
     /// Returns the next output, or `None` if the server is idle or has halted.
-    pub(crate) fn poll(&mut self) -> Option<Out> {
+    pub(super) fn poll(&mut self) -> Option<Out> {
         while !self.has_halted {
             match self.out.pop_front() {
                 Some(Out::Send(to, talk)) if to == self.id => {
-                    self.receive(self.now, to, talk);
+                    self.receive(to, talk);
                     continue;
                 }
                 Some(out @ Out::Node(Output::Halted(_))) => {
@@ -433,8 +386,7 @@ impl Server {
             if let Some(event) = self.machine.poll() {
                 self.on_event(event);
             } else if let Some(report) = self.machine.report() {
-                let now = self.now;
-                self.with_protocol(|protocol, _| protocol.report(now, report));
+                self.protocol.report(self.now, report);
             } else if let Some(((to, tag), answer)) = self.handler.poll() {
                 self.respond(to, tag, answer);
             } else if let Some(output) = self.clients.poll(self.now) {
@@ -448,7 +400,7 @@ impl Server {
             } else if let Some(work) = self.protocol.poll() {
                 match work {
                     Work::Output(output) => self.on_event(Event::Output(output)),
-                    Work::Job(job) => self.enqueue(job),
+                    Work::Job(job) => self.jobs.push_back(job),
                 }
             } else {
                 self.retransmit();
@@ -460,35 +412,12 @@ impl Server {
         None
     }
 
-    fn enqueue(&mut self, job: Job<Machine>) {
-        let mut output = job.output();
-        let condition = match &mut output {
-            Some(Output::Apply(apply)) => {
-                // The request handler replies to the proposers, so the world needs no ticket.
-                apply.first_ticket = None;
-                for entry in apply.entries.iter() {
-                    let is_executed = !apply.skipped && entry.entry.kind == EntryKind::COMMAND;
-                    if is_executed && entry.entry.payload.first() == Some(&SET_LIMITS) {
-                        let news = News::LimitsSet(entry.position.index);
-                        self.out.push_back(Out::News(news));
-                    }
-                }
-                RunWhen::Applied(apply.last())
-            }
-            Some(Output::TakeSnapshot { id, .. }) => RunWhen::Taken(id.number()),
-            Some(Output::InstallSnapshot(meta)) => RunWhen::Installed(meta.index()),
-            _ => RunWhen::Now,
-        };
-
-        self.jobs.push_back((condition, job));
-        if let Some(output) = output {
-            self.out.push_back(Out::Node(output));
-        }
-        self.run_due_jobs();
-    }
-
     /// Returns the time at which the server needs its next tick.
-    pub(crate) fn deadline(&self) -> Option<Instant> {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        if self.has_halted {
+            return None;
+        }
+
         let retransmit = (!self.unacknowledged.is_empty()).then_some(self.retransmit_at);
         let own = self.protocol.deadline().into_iter().chain(self.clients.deadline());
         own.chain(retransmit).min()

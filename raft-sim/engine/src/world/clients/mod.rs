@@ -4,8 +4,6 @@ pub(super) mod client;
 pub(super) mod drain;
 pub(super) mod history;
 mod manual;
-#[cfg(feature = "layer")]
-pub(super) mod news;
 pub(super) mod pool;
 pub(super) mod reads;
 pub(super) mod requests;

@@ -54,13 +54,11 @@ impl World<'_> {
             return timeout.max(1);
         }
 
-        // The layer's clients retry by themselves, so a further retry would only add to the load.
-        let timeout_min = self.session_allowance().max(1);
         if client == self.clients.probe() {
             let slow = self.strict.write_ns.saturating_mul(6);
-            return timeout.min(election.saturating_mul(2)).max(slow).max(timeout_min);
+            return timeout.min(election.saturating_mul(2)).max(slow).max(1);
         }
-        timeout.max(timeout_min)
+        timeout.max(1)
     }
 
     /// Schedules `client` to continue after `pause`.
@@ -168,10 +166,8 @@ impl World<'_> {
     /// Delivers a client request to its node. Returns whether a running process received it.
     pub(crate) fn on_request(&mut self, request: Request) -> bool {
         let n = usize::from(request.node);
-        // The state machine layer runs a read as a command, so the read options do not apply to it.
         let (key, how, wanted) = match &request.body {
-            RequestBody::Read(key, how, wanted) if self.layer.is_none() => (*key, *how, *wanted),
-            RequestBody::Read(key, ..) => (*key, ReadHow::default(), Wanted::default()),
+            RequestBody::Read(key, how, wanted) => (*key, *how, *wanted),
             RequestBody::Write(_) => (0, ReadHow::default(), Wanted::default()),
         };
         let Request { client, attempt, op, .. } = request;
@@ -193,16 +189,12 @@ impl World<'_> {
         let with = request.with;
         let now = self.hosts[n].clock.local(self.watch.now);
         let deadline = with.deadline(now);
-        let layer_read = self.layer_read_command(op, key);
         self.watch.record_evidence(|| {
             let is_read = matches!(request.body, RequestBody::Read(..));
             is_read.then(|| Evidence::ReadLevel { op, level: plain::words(&how.level) })
         });
 
         let input = match request.body {
-            RequestBody::Read(..) if layer_read.is_some() => {
-                Input::Propose(layer_read.unwrap_or_default())
-            }
             RequestBody::Read(..) if how.is_ordinary() && deadline.is_none() => Input::Read,
             RequestBody::Read(..) => Input::ReadWith(Wanted { deadline, ..wanted }),
             RequestBody::Write(payload) => {

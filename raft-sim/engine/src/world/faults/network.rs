@@ -38,8 +38,8 @@ impl World<'_> {
             self.record_wire_version(n, usize::from(target), wording.version, &label);
         }
 
-        // Skip the monitors for client traffic, which may be sent regardless of the node's state.
-        if label.kind < MessageKind::TALK {
+        // The other kinds of message may be sent regardless of the node's state.
+        if label.kind <= MessageKind::NOT_MEMBER {
             self.report(n, Fact::Sending(&label));
         }
         let from = self.hosts[n].id;
@@ -89,9 +89,7 @@ impl World<'_> {
         self.begin("deliver", n);
         let mut label = flight.message.label();
         label.life += u64::from(self.hosts[source].is_disguised_in(flight.boot));
-        if label.kind != MessageKind::CALL {
-            self.old_messages.record(&flight);
-        }
+        self.old_messages.record(&flight);
         self.watch.digest.word(flight.digest_word());
         flight.message.digest(&mut self.watch.digest);
         let crosses_epochs = self.note_epoch_crossing(source, n, flight.number);
@@ -176,8 +174,7 @@ impl World<'_> {
             message,
         };
         let link = flight.link();
-        let copies = if kind == MessageKind::CALL { 0 } else { fate.copies };
-        for delay in fate.copies_ns.iter().take(usize::from(copies)) {
+        for delay in fate.copies_ns.iter().take(usize::from(fate.copies)) {
             let at = start.saturating_add(*delay);
             let mut copy = flight.clone();
             copy.copy = true;

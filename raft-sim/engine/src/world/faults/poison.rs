@@ -73,8 +73,7 @@ impl World<'_> {
             return self.poison.was_poison_in_old_epoch(entry.position.index);
         }
 
-        let is_eligible = self.all_may_fail_at(entry);
-        let became_poison = self.poison.reach(entry, is_eligible);
+        let became_poison = self.poison.reach(entry);
         if became_poison {
             self.schedule_operator();
         }

@@ -26,11 +26,10 @@ pub(crate) struct Poison {
 
 impl Poison {
     /// Records that a state machine has reached `entry`, which becomes poison if it is a new
-    /// command, the fault is armed and `is_eligible` is set. Returns whether that happened.
-    pub(super) fn reach(&mut self, entry: &Entry, is_eligible: bool) -> bool {
+    /// command and the fault is armed. Returns whether that happened.
+    pub(super) fn reach(&mut self, entry: &Entry) -> bool {
         let index = entry.position.index;
-        let becomes_poison =
-            self.armed && index > self.reached && entry.kind == Entry::COMMAND && is_eligible;
+        let becomes_poison = self.armed && index > self.reached && entry.kind == Entry::COMMAND;
         if becomes_poison {
             self.armed = false;
             self.indexes.push(index);

@@ -8,7 +8,7 @@
 use raft_core::{Role, Term};
 
 use crate::{
-    process::{Input, MessageKind, erased::AnyMessage},
+    process::{Input, erased::AnyMessage},
     schedule::{ClientOp, Exception},
     units::Ns,
     workload::{reads::ReadHow, terms::Terms},
@@ -80,7 +80,7 @@ impl World<'_> {
         sent: SendTime,
         again: bool,
     ) -> bool {
-        if !self.is_responsive(link.to) || (again && kind == MessageKind::CALL.0) {
+        if !self.is_responsive(link.to) {
             return false;
         }
 

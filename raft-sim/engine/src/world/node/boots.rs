@@ -3,7 +3,6 @@
 use raft_core::Incarnation;
 
 use crate::{
-    layer::WRAPPER_BYTES_MAX,
     oracle::{Fact, Observation},
     process::{Changed, Start, Stepped},
     workload::kv::Command,
@@ -103,7 +102,6 @@ impl World<'_> {
     /// Returns the parameters with which node `n` boots.
     pub(crate) fn start_of(&self, n: usize) -> Start<'_> {
         let host = &self.hosts[n];
-        let wrapper = if self.layer.is_some() { WRAPPER_BYTES_MAX } else { 0 };
         let padding = u64::from(self.schedule.plan.work.padding);
 
         Start {
@@ -114,7 +112,7 @@ impl World<'_> {
             seed: self.fates.boot_seed(host.id.0, host.boot),
             now: host.clock.local(self.watch.now),
             plan: host.overrides.plan(&self.schedule.plan),
-            command_bytes_max: padding + Command::HEAD_BYTES_MAX + wrapper,
+            command_bytes_max: padding + Command::HEAD_BYTES_MAX,
             level: self.level(n),
             variant: self.kind.variant,
             image: &host.disk.image,
@@ -156,9 +154,6 @@ impl World<'_> {
 
         self.watch.note(|| format!("{node} is down; {} writes lost", lost.writes));
         self.hosts[n].stop();
-        if let Some(oracle) = &mut self.layer {
-            oracle.crashed(node);
-        }
         self.end_transfers(n, power_loss);
     }
 }

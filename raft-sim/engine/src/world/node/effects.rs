@@ -18,7 +18,7 @@ impl World<'_> {
     /// Executes one output of node `n`.
     pub(super) fn execute(&mut self, n: usize, effect: Effect<Erased>) {
         if self.watch.tracing() {
-            self.watch.record_effect(self.hosts[n].id, &effect, self.layer.is_some());
+            self.watch.record_effect(self.hosts[n].id, &effect);
         }
 
         match effect {
@@ -70,7 +70,6 @@ impl World<'_> {
             Effect::ReadEntries { id, first, last, bytes_max } => {
                 self.submit_read(n, id, first, last, bytes_max)
             }
-            Effect::Told(news) => self.on_news(n, *news),
             Effect::Rebuild => {
                 self.crash(n, false);
                 self.boot_soon(n);

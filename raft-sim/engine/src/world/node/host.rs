@@ -5,7 +5,6 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use bytes::Bytes;
 use raft_core::{EntryKind, LogIndex, NodeId, PeerStatus, Role, SnapshotMeta, Term};
 
 use super::{driver::HaltReason, overrides::NodeOverrides, timer::Timer, transfers::Transfers};
@@ -292,13 +291,6 @@ impl Host {
         if steps > 0 {
             let node = self.id;
             watch.see(Observation::ShadowAgreed { node, steps });
-        }
-    }
-
-    /// Gives the node's state machine layer the `data` of the snapshot at `index`.
-    pub(crate) fn install_data(&mut self, index: LogIndex, data: &Bytes) {
-        for process in self.process.iter_mut().chain(&mut self.shadow) {
-            process.install(index, data.clone());
         }
     }
 

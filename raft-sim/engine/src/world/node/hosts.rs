@@ -6,7 +6,7 @@ use raft_core::{EntryKind, LogIndex, NodeId, Options};
 
 use crate::{
     fault::fates::Fates,
-    process::{Entry, Kind, NodeView, erased::ProcessFns},
+    process::{Entry, Kind, NodeView},
     schedule::{Operation, Schedule},
     units::Ns,
     world::{
@@ -54,13 +54,7 @@ impl<'a> IntoIterator for &'a Hosts {
 impl Hosts {
     /// Creates the hosts for `schedule`, whose nodes have not booted yet. One in `shadow_one_in` nodes
     /// gets a second instance, or none if that is 0.
-    pub(crate) fn new(
-        schedule: &Schedule,
-        family: ProcessFns,
-        kind: &Kind,
-        fates: &Fates,
-        shadow_one_in: u64,
-    ) -> Self {
+    pub(crate) fn new(schedule: &Schedule, kind: &Kind, fates: &Fates, shadow_one_in: u64) -> Self {
         let plan = &schedule.plan;
         let has_spares = kind.promises.operable || kind.liberties.members_only;
         let nodes = if has_spares { plan.nodes() } else { plan.voters } as usize;
@@ -69,7 +63,7 @@ impl Hosts {
         };
 
         Self {
-            all: (0..nodes).map(|n| host_of(schedule, family, kind, n, is_shadowed(n))).collect(),
+            all: (0..nodes).map(|n| host_of(schedule, kind, n, is_shadowed(n))).collect(),
             voters: (1..=u64::from(plan.voters)).map(NodeId).collect(),
             last_pause_end: 0,
         }
@@ -260,7 +254,7 @@ impl Hosts {
 }
 
 /// Creates the host at index `n`, whose node has not booted yet.
-fn host_of(schedule: &Schedule, family: ProcessFns, kind: &Kind, n: usize, shadowed: bool) -> Host {
+fn host_of(schedule: &Schedule, kind: &Kind, n: usize, shadowed: bool) -> Host {
     let id = NodeId(n as u64 + 1);
     let drift_ppb = schedule.drift_ppb.get(n).copied().unwrap_or(0);
     let clock = Clock::new(origin(n), drift_ppb);
@@ -269,7 +263,5 @@ fn host_of(schedule: &Schedule, family: ProcessFns, kind: &Kind, n: usize, shado
 
     let mut host = Host::new(id, clock, shadowed, level);
     host.overrides = NodeOverrides::of(schedule, id.0, kind.promises.operable);
-    // The state machine of the `rsm` layer is always volatile.
-    host.overrides.durable_machine &= !(family.answers_itself)(kind.variant);
     host
 }

@@ -1,7 +1,7 @@
 //! The limits, timeouts, stores and state machines in which one member differs from the others.
 
 use crate::{
-    process::{BootRefused, Input, Start, Told, erased::Running},
+    process::{BootRefused, Input, Told, erased::Running},
     schedule::{
         Fault, Operation, Schedule,
         driver::ROOMY,
@@ -112,9 +112,6 @@ impl World<'_> {
     /// control entries and the boot fails, retries with them.
     pub(crate) fn process_from_disk(&self, n: usize) -> Result<Running, BootRefused> {
         let start = self.start_of(n);
-        let plan = self.plan_for_layer(start.plan);
-        let start = Start { plan: &plan, ..start };
-
         let host = &self.hosts[n];
         let overrides = &host.overrides;
         let machine = (host.machine.applied(), &host.skipped[..]);

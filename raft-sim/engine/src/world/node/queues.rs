@@ -4,11 +4,9 @@
 //! state machine applies one batch at a time. Both have simulated latencies and report their
 //! completion to the node.
 
-use bytes::Bytes;
 use raft_core::{Configuration, EntryKind, LogIndex};
 
 use crate::{
-    layer::CORRUPT_IMAGE,
     oracle::{Fact, Observation, Published, coverage::Point},
     process::{Effect, Entry, EntryId, HardRecord, Input, erased::Erased},
     schedule::{DiskOpId, Exception},
@@ -255,16 +253,8 @@ impl World<'_> {
             }
             Some(ApplyWork::Install(meta)) if host.inject_install_failure(meta.index()) => {
                 self.watch.note(|| format!("the install of {} fails", meta.index()));
-                let index = meta.index();
-                if self.layer.is_some() {
-                    // The layer keeps waiting for the right data, so its driver repeats the install.
-                    self.hosts[n].install_data(index, &Bytes::from_static(CORRUPT_IMAGE));
-                    self.hosts[n].apply_queue.push_front(ApplyWork::Install(meta));
-                    self.run_apply_queue(n);
-                } else {
-                    self.run_apply_queue(n);
-                    self.step(n, Input::ApplyFailed(index), None);
-                }
+                self.run_apply_queue(n);
+                self.step(n, Input::ApplyFailed(meta.index()), None);
             }
             Some(ApplyWork::Install(meta)) => {
                 let index = meta.index();
@@ -318,8 +308,7 @@ impl World<'_> {
             return true;
         }
 
-        let is_executed = entry.kind == Entry::COMMAND && self.may_fail_at(entry);
-        is_executed && self.hosts[n].condition.trigger_local_failure()
+        entry.kind == Entry::COMMAND && self.hosts[n].condition.trigger_local_failure()
     }
 
     /// Responds to the confirmed reads whose read index node `n` has now applied.
@@ -350,7 +339,7 @@ impl World<'_> {
 
         let host = &mut self.hosts[n];
         let index = entry.position.index;
-        let result = if entry.kind == Entry::COMMAND && !skipped && self.layer.is_none() {
+        let result = if entry.kind == Entry::COMMAND && !skipped {
             host.machine.apply(index, &entry.payload)
         } else {
             if entry.kind == EntryKind::CONFIGURATION.0 {

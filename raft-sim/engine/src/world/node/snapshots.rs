@@ -63,7 +63,7 @@ impl World<'_> {
         }
 
         let ids: Vec<EntryId> = host.disk.ids.iter().take(index.0 as usize).copied().collect();
-        let machine = Arc::new(self.machine_with_data(n, id));
+        let machine = Arc::new(host.machine.clone());
         let digest = machine.digest();
         self.watch.see(Observation::SnapshotCaptured { node, meta, machine: digest });
 
@@ -362,7 +362,6 @@ impl World<'_> {
             return false;
         };
 
-        let from = host.machine.applied();
         host.machine = (*snapshot.machine).clone();
         host.machine_failed = false;
         host.condition.machine_replaced();
@@ -373,7 +372,6 @@ impl World<'_> {
         self.tally.on_snapshot_installed();
         self.watch.see(Observation::Installed { node, index, machine });
         self.report(n, Fact::SnapshotInstalled(meta));
-        self.install_in_layer(n, from, meta);
         true
     }
 }

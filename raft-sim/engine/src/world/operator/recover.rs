@@ -43,12 +43,7 @@ impl World<'_> {
         // In a run with membership changes, the operator might add a lost node again.
         let members_change = self.schedule.plan.members_change() || self.hosts.len() > voters;
         let is_bootstrapped = self.schedule.plan.founding.begins_after().is_none();
-        // Clients of the state machine layer would talk to both the recovered cluster and the
-        // excluded nodes, so runs with that layer have no unsafe recovery.
-        let steady = !members_change
-            && !self.replacement.is_in_progress()
-            && is_bootstrapped
-            && self.layer.is_none();
+        let steady = !members_change && !self.replacement.is_in_progress() && is_bootstrapped;
         let breaks_quorum = lost.len() < voters && 2 * lost.len() >= voters;
         if !self.kind.promises.operable || self.recovery.has_begun() || !steady || !breaks_quorum {
             return false;

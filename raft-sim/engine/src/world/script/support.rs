@@ -43,10 +43,6 @@ pub(crate) fn reject(why: &str) -> RunOutcome {
 
 /// Returns an error that names the first command which the system cannot perform, and its line.
 pub(crate) fn check(scenario: &Scenario, family: ProcessFns, kind: &Kind) -> Result<(), String> {
-    if (family.answers_itself)(kind.variant) {
-        return Err(NO_BARE_NODES.to_owned());
-    }
-
     for (command, number) in scenario.commands.iter().zip(1..) {
         let is_last = number == scenario.commands.len();
         check_names(command, scenario, is_last, kind).map_err(|why| command.blame(&why))?;

@@ -6,17 +6,10 @@
 //! lost, and a message that this version cannot represent is not sent.
 
 use bytes::Bytes;
-use raft_core::{
-    BootId, ClusterId, DiskId, Entry, Envelope, GroupId, HardState, Incarnation, LogPosition,
-    Message, NodeId, ReadIndex, RecoveryEpoch, RoundId, SnapshotMeta, Term, wire,
-};
+use raft_core::{Entry, Envelope, HardState, LogPosition, SnapshotMeta, wire};
 
 use super::describe::{fold, label_of};
-use crate::{
-    digest::Digest,
-    layer::Talk,
-    process::{MessageKind, MessageLabel},
-};
+use crate::{digest::Digest, process::MessageLabel};
 
 /// How a message is encoded in a mixed-version run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,38 +25,17 @@ pub struct Wording {
 pub struct Letter {
     /// The message as the sender emitted it.
     pub envelope: Envelope,
-    /// The encoded frame or application-level payload, or `None` if the envelope is delivered
-    /// directly.
+    /// The encoded frame, or `None` if the envelope is delivered directly.
     pub said: Option<Box<Said>>,
 }
 
-/// The payload that is transmitted in place of an envelope: an encoded frame, or a message of the
-/// state machine layer.
+/// The frame that is transmitted in place of an envelope.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Said(Content);
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Content {
-    /// A frame in the given wire version. `frame` is `None` if that version cannot represent the
-    /// message.
-    Frame { version: u8, frame: Option<Bytes> },
-    /// A message between clients and servers of the state machine layer. Its envelope is [`BLANK`].
-    Talk(Talk),
+pub struct Said {
+    version: u8,
+    /// `None` if the wire version cannot represent the message.
+    frame: Option<Bytes>,
 }
-
-/// A placeholder envelope with no sender and no receiver.
-const BLANK: Envelope = Envelope {
-    cluster: ClusterId(0),
-    group: GroupId(0),
-    epoch: RecoveryEpoch { number: 0, plan_id: 0 },
-    from: NodeId(0),
-    from_incarnation: Incarnation(0),
-    from_disk: DiskId::NONE,
-    to: NodeId(0),
-    to_incarnation: Incarnation(0),
-    term: Term::ZERO,
-    message: Message::ReadIndex(ReadIndex { context: RoundId { boot: BootId(0), number: 0 } }),
-};
 
 impl Said {
     /// Encodes `envelope` in the version that `peers` selects for its receiver.
@@ -82,7 +54,7 @@ impl Said {
             // expected.
             Err(error) => panic!("cannot encode a message of the core: {error}"),
         };
-        Box::new(Self(Content::Frame { version, frame }))
+        Box::new(Self { version, frame })
     }
 }
 
@@ -93,55 +65,31 @@ impl Letter {
         Self { said: peers.map(|peers| Said::of(&envelope, peers)), envelope }
     }
 
-    pub(super) fn of_talk(talk: Talk) -> Self {
-        Self { envelope: BLANK, said: Some(Box::new(Said(Content::Talk(talk)))) }
-    }
-
     /// Returns the envelope as the receiver sees it, decoding the frame if there is one. Returns
-    /// `None` if the receiver rejects the frame or the message belongs to the state machine layer.
+    /// `None` if the receiver rejects the frame.
     #[inline]
     pub(super) fn read(self, peers: Option<&mut wire::Peers>) -> Option<Envelope> {
-        match (self.said.map(|said| said.0), peers) {
-            (Some(Content::Talk(_)), _) => None,
-            (Some(Content::Frame { frame, .. }), Some(peers)) => {
-                Some(peers.decode(frame?).ok()?.envelope)
-            }
+        match (self.said, peers) {
+            (Some(said), Some(peers)) => Some(peers.decode(said.frame?).ok()?.envelope),
             _ => Some(self.envelope),
         }
     }
 
-    pub(crate) fn talk(&self) -> Option<&Talk> {
-        if let Content::Talk(talk) = &self.said.as_ref()?.0 { Some(talk) } else { None }
-    }
-
-    pub(super) fn into_talk(self) -> Option<Talk> {
-        if let Content::Talk(talk) = self.said?.0 { Some(talk) } else { None }
-    }
-
     pub(super) fn label(&self) -> MessageLabel {
-        let Some(talk) = self.talk() else { return label_of(&self.envelope) };
-        let kind = if talk.is_call() { MessageKind::CALL } else { MessageKind::TALK };
-        MessageLabel::plain(kind, Term::ZERO)
+        label_of(&self.envelope)
     }
 
     /// Returns the wire version of the frame, or `None` if the message has no frame.
     pub(super) fn wording(&self) -> Option<Wording> {
-        let Content::Frame { version, frame } = &self.said.as_ref()?.0 else { return None };
+        let Said { version, frame } = self.said.as_deref()?;
         Some(Wording { version: *version, sayable: frame.is_some() })
     }
 
     /// Adds the transmitted bytes and the envelope to `digest`.
     pub(super) fn digest(&self, digest: &mut Digest) {
-        match self.said.as_ref().map(|said| &said.0) {
-            Some(Content::Talk(talk)) => {
-                digest.bytes(format!("{talk:?}").as_bytes());
-                return;
-            }
-            Some(Content::Frame { version, frame }) => {
-                digest.word(u64::from(*version));
-                digest.bytes(frame.as_deref().unwrap_or_default());
-            }
-            None => {}
+        if let Some(Said { version, frame }) = self.said.as_deref() {
+            digest.word(u64::from(*version));
+            digest.bytes(frame.as_deref().unwrap_or_default());
         }
         fold(&self.envelope, digest);
     }
@@ -178,7 +126,10 @@ pub(super) fn round_trip_entry(
 
 #[cfg(test)]
 mod tests {
-    use raft_core::{AppendReply, AppendResult, LogIndex};
+    use raft_core::{
+        AppendReply, AppendResult, BootId, ClusterId, DiskId, GroupId, Incarnation, LogIndex,
+        Message, NodeId, ReadIndex, RecoveryEpoch, RoundId, Term,
+    };
 
     use super::*;
 

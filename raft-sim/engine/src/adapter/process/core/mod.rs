@@ -11,7 +11,6 @@ pub mod letter;
 pub mod operate;
 #[doc(hidden)]
 pub mod options;
-mod serving;
 
 use bytes::Bytes;
 use raft_core::{
@@ -27,11 +26,9 @@ use self::{
     letter::Letter,
     operate::operation_of,
     options::{limit_log, options, tune},
-    serving::NodeHolder,
 };
 use crate::{
     digest::Digest,
-    layer::Server,
     process::{
         Answer, BootRefused, Changed, Effect, Entry, EntryId, HardRecord, Input, MessageLabel,
         NodeView, Ns, PeerView, Process, Promises, Start, Stepped, Wording,
@@ -50,11 +47,10 @@ const OPERATIONS_MAX: u64 = 16;
 /// peers, one output per pending read, and a few others.
 const OUTBOX_MAX: u64 = 8 * 1_024 + 5_000 + 64;
 
-/// A `raft-core` node as a system under test. The variant [`Core::LAYER`] adds the replicated state
-/// machine layer that applications use.
+/// A `raft-core` node as a system under test.
 #[derive(Clone, Debug)]
 pub struct Core {
-    node: NodeHolder,
+    node: Node,
     /// The pending log reads. The simulator identifies them by plain numbers, which are mapped back
     /// to these ids.
     fetches: Vec<FetchId>,
@@ -76,11 +72,7 @@ pub struct Core {
 }
 
 impl Core {
-    /// The value of [`System::variant`](crate::system::System::variant) that runs the replicated
-    /// state machine layer on top of the node.
-    pub const LAYER: u8 = 1;
-
-    pub(crate) fn node(&self) -> &Node {
+    pub(crate) const fn node(&self) -> &Node {
         &self.node
     }
 
@@ -112,17 +104,8 @@ impl Core {
 
         let planned = options.settings();
         let now = Instant(start.now);
-        let node = if Self::answers_itself(start.variant) {
-            let image = start.image.snapshot.as_ref().map(|snapshot| snapshot.machine.data());
-            let image = image.cloned().unwrap_or_default();
-            let nodes: Vec<NodeId> = (1..=u64::from(start.plan.nodes())).map(NodeId).collect();
-            let write_ns = start.plan.disk.latency_min_ns;
-            let server = Server::boot(options, boot, image, &nodes, write_ns, now);
-            NodeHolder::Serving(server.map_err(BootRefused)?.into())
-        } else {
-            let node = Node::boot(options, boot, now);
-            NodeHolder::Bare(node.map_err(|error| BootRefused(error.to_string()))?)
-        };
+        let node =
+            Node::boot(options, boot, now).map_err(|error| BootRefused(error.to_string()))?;
 
         let peers = start.level.map(wire::Peers::new);
         let spared = if start.plan.admission == AdmissionPlan::default() {
@@ -174,37 +157,6 @@ impl Core {
                 Issued::Operation(ticket) => Some(Answer::Accepted(ticket.0)),
                 Issued::Read(ticket) => Some(Answer::Accepted(ticket.0)),
             },
-        }
-    }
-
-    #[inline]
-    fn step_node(&mut self, now: Ns, input: Input<Self>) -> Stepped {
-        let is_operation = matches!(input, Input::Operate(_) | Input::Found { .. });
-        let Some(input) = self.input_of(input) else { return Stepped::default() };
-        let accepted = match &mut self.node {
-            NodeHolder::Bare(node) => node.step(Instant(now), input),
-            holder @ NodeHolder::Serving(_) => holder
-                .server()
-                .map_or(Err(Rejected::Halted), |server| server.step(Instant(now), input)),
-        };
-
-        match accepted {
-            Ok(accepted) => {
-                debug_assert_eq!(self.node.check(), Ok(()), "an invariant of the node is violated");
-                let mut stepped = self.stepped(&accepted);
-                if is_operation {
-                    // Report the operation as accepted even if it finished immediately and got no
-                    // request id.
-                    stepped.answer = stepped.answer.or(Some(Answer::Accepted(0)));
-                }
-                stepped
-            }
-            Err(rejected) => {
-                let hint =
-                    if rejected == Rejected::NotLeader { self.node.leader_hint() } else { None };
-                let answer = Answer::Refused { why: rejected.name(), hint };
-                Stepped { answer: Some(answer), ..Stepped::default() }
-            }
         }
     }
 
@@ -329,10 +281,6 @@ impl Process for Core {
         Promises::ALL
     }
 
-    fn answers_itself(variant: u8) -> bool {
-        variant == Self::LAYER
-    }
-
     fn boot(start: &Start<'_>) -> Result<Self, BootRefused> {
         Self::boot_told(start, &Told::default())
     }
@@ -417,31 +365,35 @@ impl Process for Core {
         Ok((record_of(&forked.boot.hard_state), entry_of(position, &entry)))
     }
 
-    fn image(&mut self, id: u64) -> Bytes {
-        self.node.server().map(|server| server.image(id)).unwrap_or_default()
-    }
-
-    fn install(&mut self, index: LogIndex, image: Bytes) {
-        if let Some(server) = self.node.server() {
-            server.install(index, image);
-        }
-    }
-
     #[inline]
     fn step(&mut self, now: Ns, input: Input<Self>) -> Stepped {
-        match self.node {
-            NodeHolder::Bare(_) => self.step_node(now, input),
-            NodeHolder::Serving(_) => self.step_served(now, input),
+        let is_operation = matches!(input, Input::Operate(_) | Input::Found { .. });
+        let Some(input) = self.input_of(input) else { return Stepped::default() };
+
+        match self.node.step(Instant(now), input) {
+            Ok(accepted) => {
+                debug_assert_eq!(self.node.check(), Ok(()), "an invariant of the node is violated");
+                let mut stepped = self.stepped(&accepted);
+                if is_operation {
+                    // Report the operation as accepted even if it finished immediately and got no
+                    // request id.
+                    stepped.answer = stepped.answer.or(Some(Answer::Accepted(0)));
+                }
+                stepped
+            }
+            Err(rejected) => {
+                let hint =
+                    if rejected == Rejected::NotLeader { self.node.leader_hint() } else { None };
+                let answer = Answer::Refused { why: rejected.name(), hint };
+                Stepped { answer: Some(answer), ..Stepped::default() }
+            }
         }
     }
 
     #[inline]
     fn poll(&mut self) -> Option<Effect<Self>> {
         loop {
-            let output = match &mut self.node {
-                NodeHolder::Bare(node) => node.poll()?,
-                NodeHolder::Serving(_) => return self.poll_served(),
-            };
+            let output = self.node.poll()?;
             if let Some(effect) = self.effect_of(output) {
                 return Some(effect);
             }
@@ -450,23 +402,13 @@ impl Process for Core {
 
     #[inline]
     fn settled(&mut self) -> Stepped {
-        let settled = match &mut self.node {
-            NodeHolder::Bare(node) => node.take_settled(),
-            holder @ NodeHolder::Serving(_) => {
-                let log_from = holder.server().map(Server::take_log_from);
-                return Stepped { log_from: log_from.filter(|at| at.0 > 0), ..Stepped::default() };
-            }
-        };
+        let settled = self.node.take_settled();
         Stepped { answer: None, ..self.stepped(&settled) }
     }
 
     #[inline]
     fn deadline(&self) -> Option<Ns> {
-        let deadline = match &self.node {
-            NodeHolder::Bare(node) => node.deadline(),
-            NodeHolder::Serving(server) => server.deadline(),
-        };
-        deadline.map(|at| at.0)
+        self.node.deadline().map(|at| at.0)
     }
 
     #[inline]

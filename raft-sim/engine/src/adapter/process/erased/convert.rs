@@ -101,6 +101,5 @@ pub(super) fn effect_of<P: Process>(effect: Effect<P>, acks: &mut Acks<P>) -> Ef
         Effect::OperationEnded { ticket, done } => Effect::OperationEnded { ticket, done },
         Effect::Halted(reason) => Effect::Halted(reason),
         Effect::Rebuild => Effect::Rebuild,
-        Effect::Told(event) => Effect::Told(event),
     }
 }
