@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use raft_core::{Accepted, Boot, BootError, Instant, Node, NodeId, Rejected, driver::Step};
 
-use super::{Request, file::Job, request::Answer};
+use super::{Order, Report, Request, file::Job, request::Answer};
 use crate::{
     fs::Disk,
     random::stream::{Purpose, Stream},
@@ -37,6 +37,10 @@ pub(super) enum Deed {
     Started(Job),
     /// The moment of a fault other than a crash has come.
     Triggered(TriggeredFault),
+    /// The driver has been given a heartbeat with this many bytes of padding.
+    PaddingSent(u64),
+    PaddingArrived,
+    Reported(Report),
 }
 
 /// A step of the node, with the outputs that the driver has polled since.
@@ -118,6 +122,7 @@ pub(super) struct State {
     pub(super) random: Stream,
     pub(super) frames: Inbox<(NodeId, Bytes)>,
     pub(super) requests: Inbox<Request>,
+    pub(super) orders: Inbox<Order>,
     /// The sleeping tasks, by their deadline and a serial number.
     pub(super) timers: BTreeMap<(Instant, u64), Waker>,
     pub(super) timers_made: u64,
@@ -128,6 +133,8 @@ pub(super) struct State {
     pub(super) deadline: Option<Instant>,
     /// The time of the earliest step after which the node has not been polled to the end.
     pub(super) unpolled_since: Option<Ns>,
+    /// The peer whose next heartbeat is padded.
+    pub(super) pads_for: Option<NodeId>,
 
     /// The world's armed faults, which it lends to the process that runs.
     pub(super) triggers: Triggers,
@@ -148,11 +155,13 @@ impl State {
             random: Stream::new(seed, Purpose::APPLICATION),
             frames: Inbox::default(),
             requests: Inbox::default(),
+            orders: Inbox::default(),
             timers: BTreeMap::new(),
             timers_made: 0,
             is_blocking: false,
             deadline: None,
             unpolled_since: None,
+            pads_for: None,
             triggers: Triggers::default(),
             crash: None,
             deeds: Vec::new(),
