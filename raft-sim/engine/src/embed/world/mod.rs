@@ -28,7 +28,7 @@ use crate::{
     fault::fates::Fates,
     oracle::{Check, Defect, OracleSetup, Oracles, Rule, coverage::Point},
     outcome::{FatesMet, LinHow, RunOptions, RunOutcome, RunStats, Verdict},
-    process::{Liberties, Promises},
+    process::Promises,
     schedule::Schedule,
     tape::Reporter,
     units::Ns,
@@ -186,17 +186,16 @@ pub(crate) fn run_erased<'a>(
 
 fn oracles(schedule: &Schedule, options: &RunOptions) -> Oracles {
     let voters: Vec<NodeId> = (1..=u64::from(schedule.plan.voters)).map(NodeId).collect();
+    // The clock of a driver with long timeouts runs fast, so its promises are not in simulated time.
+    let without = [&options.without[..], &[Rule::LeaseBound]].concat();
     let setup = OracleSetup {
         voters: &voters,
         promises: Promises::ALL,
-        without: &options.without,
+        without: &without,
         level: options.oracles,
         clock_error_ppm: schedule.plan.knobs.clock_error(),
     };
-    // The clock of a driver with long timeouts runs fast, so its promises are not in simulated time.
-    // Its node may still grant leases, and then ignores requests for votes.
-    let liberties = Liberties { no_leases: true, reads_by_lease: true, ..Liberties::default() };
-    Oracles::new(setup).with_liberties(liberties).with_step_rules()
+    Oracles::new(setup).with_step_rules()
 }
 
 /// Returns the index of the server that runs `node`. Node ids start at 1.
