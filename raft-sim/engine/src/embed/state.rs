@@ -50,7 +50,7 @@ pub(super) struct Call {
     pub(super) result: Option<Result<Accepted, Rejected>>,
 }
 
-/// The clock of a process, which runs faster if its node has longer timeouts than the plan.
+/// The clock of a process, which drifts, and runs faster if its node has longer timeouts than the plan.
 pub(super) struct Clock {
     /// A simulated time, and the reading of the clock at that time.
     anchor: (Ns, Instant),
@@ -64,9 +64,13 @@ impl Clock {
     }
 
     /// Makes the clock advance by `own_ns` in every `planned_ns` from `now` on, unless that is slower.
-    pub(super) fn pace(&mut self, now: Ns, own_ns: Ns, planned_ns: Ns) {
+    /// It deviates from that rate by `drift_ppb`.
+    pub(super) fn pace(&mut self, now: Ns, own_ns: Ns, planned_ns: Ns, drift_ppb: i64) {
+        let own_ns = own_ns.max(planned_ns);
+        let drift_ns = i128::from(own_ns) * i128::from(drift_ppb) / 1_000_000_000;
+
         self.anchor = (now, self.read(now));
-        self.rate = (own_ns.max(planned_ns), planned_ns);
+        self.rate = (own_ns.saturating_add_signed(drift_ns as i64), planned_ns);
     }
 
     pub(super) fn read(&self, now: Ns) -> Instant {
@@ -81,7 +85,7 @@ impl Clock {
         let (own, planned) = self.rate;
         let passed = u128::from(reading.0.saturating_sub(self.anchor.1.0));
         let passed = (passed * u128::from(planned)).div_ceil(u128::from(own));
-        self.anchor.0.saturating_add(passed as u64)
+        self.anchor.0.saturating_add(u64::try_from(passed).unwrap_or(u64::MAX))
     }
 }
 
@@ -252,12 +256,22 @@ mod tests {
     #[test]
     fn a_paced_clock_reaches_a_reading_at_the_time_that_it_names() {
         let mut clock = Clock::new(5, Instant(1_000));
-        clock.pace(15, 7, 3);
+        clock.pace(15, 7, 3, 0);
         assert_eq!(clock.read(18), Instant(1_017));
 
         for reading in (1_011..1_100).map(Instant) {
             let time = clock.time_of(reading);
             assert!(clock.read(time) >= reading && clock.read(time - 1) < reading, "{reading:?}");
         }
+    }
+
+    #[test]
+    fn a_slow_clock_falls_behind_and_never_reaches_the_last_reading() {
+        let mut clock = Clock::new(0, Instant(0));
+        clock.pace(0, 1_000, 1_000, -50_000_000);
+
+        assert_eq!(clock.read(2_000), Instant(1_900));
+        assert_eq!(clock.time_of(Instant(1_900)), 2_000);
+        assert_eq!(clock.time_of(Instant(u64::MAX)), u64::MAX);
     }
 }

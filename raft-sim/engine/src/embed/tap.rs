@@ -65,12 +65,14 @@ impl Tuning {
 pub(super) struct Recorder {
     host: Host,
     tuning: Tuning,
+    /// The drift of the clock, unless the node's options rule out that much.
+    drift_ppb: i64,
     tape: RefCell<Option<Tape>>,
 }
 
 impl Recorder {
-    pub(super) const fn new(host: Host, tuning: Tuning) -> Self {
-        Self { host, tuning, tape: RefCell::new(None) }
+    pub(super) const fn new(host: Host, tuning: Tuning, drift_ppb: i64) -> Self {
+        Self { host, tuning, drift_ppb, tape: RefCell::new(None) }
     }
 
     /// Makes `call` through the tape. Returns its result, and its step unless nothing happened.
@@ -93,12 +95,14 @@ impl Tap for Recorder {
         self.tuning.apply(&mut options);
 
         let election_max_ns = options.election_max_ns;
+        let error_ppb = i64::from(options.clock_error_ppm) * 1_000;
+        let drift_ppb = self.drift_ppb.clamp(-error_ppb, error_ppb);
         let result = Node::boot(options, boot.clone(), now);
         let mut state = self.host.state();
         if let Ok(node) = &result {
             self.tape.replace(Some(Tape::new(node)));
             let now = state.now;
-            state.clock.pace(now, election_max_ns, self.tuning.election_max_ns);
+            state.clock.pace(now, election_max_ns, self.tuning.election_max_ns, drift_ppb);
             state.deadline = node.deadline();
         }
 

@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use raft_core::{ConfigAction, ConfigChange, LogIndex, NodeId, Role, driver::NodeState};
+use raft_core::{
+    ConfigAction, ConfigChange, ConfigExpect, LogIndex, NodeId, Role, driver::NodeState,
+};
 
 use super::{World, choose, server_of};
 use crate::{
     embed::{Activity, Request},
     explain::evidence::plain,
     oracle::{Observation, coverage::Point},
+    process::core::operate::expected,
     schedule::Operation,
 };
 
@@ -81,8 +84,13 @@ impl World<'_> {
     /// Asks server `index` for the membership change `what`. Returns whether that is possible.
     pub(super) fn operate(&mut self, index: usize, what: &Operation) -> bool {
         let is_allowed = self.has(Activity::MembershipChanges) && !self.has_bad_disk();
-        let action = self.servers[index].node().and_then(|node| self.action_of(what, node));
-        let Some(action) = action.filter(|_| is_allowed) else { return false };
+        let Some(asked) = self.servers[index].node().filter(|_| is_allowed) else { return false };
+        // This operator never forces a change, because it cannot recover a lost quorum.
+        let (expect, what) = match what {
+            Operation::Conditional { expect, what, .. } => (expected(*expect, asked), &**what),
+            _ => (None, what),
+        };
+        let Some(action) = self.action_of(what, asked) else { return false };
 
         match &action {
             ConfigAction::AddVoter { witness: true, .. }
@@ -97,7 +105,7 @@ impl World<'_> {
             }
             _ => {}
         }
-        self.request_change(index, action);
+        self.request_change(index, expect, action);
         true
     }
 
@@ -147,11 +155,11 @@ impl World<'_> {
         })
     }
 
-    fn request_change(&mut self, index: usize, action: ConfigAction) {
+    fn request_change(&mut self, index: usize, expect: Option<ConfigExpect>, action: ConfigAction) {
         let id = self.ledger.begin_change(self.servers[index].id);
         self.note_request(index, id, || format!("the operator asks to {}", plain::words(&action)));
 
-        let change = ConfigChange { expect: None, action, force: false };
+        let change = ConfigChange { expect, action, force: false };
         self.submit(index, id, |reply| Request::Change { change, reply });
     }
 
@@ -230,7 +238,9 @@ impl World<'_> {
         let is_voter = leader.configuration.is_voter(node);
 
         match (server.is_held, server.incarnation()) {
-            (true, _) if is_member => self.request_change(asked, ConfigAction::Remove { node }),
+            (true, _) if is_member => {
+                self.request_change(asked, None, ConfigAction::Remove { node })
+            }
             (true, _) => {
                 self.servers[index].is_held = false;
                 self.start(index);
@@ -242,7 +252,7 @@ impl World<'_> {
             }
             (false, Some(incarnation)) => {
                 let action = ConfigAction::AddVoter { node, incarnation, witness: false };
-                self.request_change(asked, action);
+                self.request_change(asked, None, action);
             }
         }
     }

@@ -184,8 +184,9 @@ impl World<'_> {
             self.triggers = mem::take(&mut state.triggers);
         }
 
+        let drift_ppb = self.schedule.drift_ppb.get(index).copied().unwrap_or(0);
         server.running = Some(Running {
-            process: Process::new(host.clone(), Recorder::new(host, tuning), main, seed),
+            process: Process::new(host.clone(), Recorder::new(host, tuning, drift_ppb), main, seed),
             has_node: false,
             duties: Duties::default(),
             loaded: None,

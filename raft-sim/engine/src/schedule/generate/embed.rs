@@ -110,6 +110,9 @@ pub(super) fn shape(plan: &mut Plan, random: &mut Stream) -> Vec<AxisId> {
     if random.one_in(1, 2) {
         axes.push(AxisId::Replace);
     }
+    if random.one_in(1, 4) {
+        axes.push(AxisId::Drift);
+    }
     axes
 }
 

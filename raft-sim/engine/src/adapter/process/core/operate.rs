@@ -104,7 +104,8 @@ fn with_scaled_timeouts(node: &NodeState, planned: &Settings, percent: u32) -> S
     settings
 }
 
-fn expected(expect: Expectation, node: &NodeState) -> Option<ConfigExpect> {
+/// Returns the precondition that `expect` describes for the configuration of `node`.
+pub(crate) fn expected(expect: Expectation, node: &NodeState) -> Option<ConfigExpect> {
     let index = node.configuration_index;
     let voters = node.configuration.voters();
     match expect {
