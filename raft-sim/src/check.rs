@@ -94,7 +94,7 @@ pub fn fuzz(recipe: &Recipe, seeds: Range<u64>) {
 /// Panics with an explanation if the run is neither clean nor excused, for example if an invariant
 /// is violated or the system panics or hangs, or if `schedule` cannot be parsed. A schedule without
 /// a `format` header also causes a panic if it has an unknown name, or lists a fault that is never
-/// injected.
+/// injected. So does a schedule that was recorded on bare nodes, if `system` is a driver.
 #[track_caller]
 pub fn replay(system: &System, schedule: &str, without: &[Rule]) {
     let bytes = schedule.as_bytes();
@@ -116,6 +116,15 @@ pub fn replay(system: &System, schedule: &str, without: &[Rule]) {
         hand_written.and_then(|marker| marker.missed_faults(system, &schedule, &outcome))
     {
         panic!("{missed}");
+    }
+
+    let driver = outcome.stats.driver;
+    if let Some(ignored) = driver.describe_ignored() {
+        assert!(
+            driver.ignored_exceptions == 0,
+            "{ignored}; this is not the run that was recorded, so find the failure again with `fuzz`"
+        );
+        println!("{ignored}");
     }
 }
 

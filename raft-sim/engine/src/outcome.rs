@@ -100,13 +100,31 @@ pub struct RunStats {
     pub driver: DriverStats,
 }
 
-/// Counts the faults that only the test of a driver has.
+/// Counts the faults that only the test of a driver has, and those that it lacks.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DriverStats {
     pub damaged_frames: u64,
     pub corrupt_files: u64,
     pub backlogs: u64,
+    /// The number of the schedule's faults of a kind that no run of this driver has.
+    pub ignored_faults: u64,
+    /// The number of the schedule's exceptions that can match only in a run of bare nodes.
+    pub ignored_exceptions: u64,
+}
+
+impl DriverStats {
+    /// Describes the parts of the schedule that the run has ignored, if there are any.
+    #[must_use]
+    pub fn describe_ignored(&self) -> Option<String> {
+        let Self { ignored_faults: faults, ignored_exceptions: exceptions, .. } = *self;
+        (faults + exceptions > 0).then(|| {
+            format!(
+                "IGNORED: {faults} of the `faults` and {exceptions} of the `exceptions`, which this \
+                 system does not support"
+            )
+        })
+    }
 }
 
 impl RunStats {

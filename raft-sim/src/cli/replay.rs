@@ -282,6 +282,10 @@ impl<'a> Replay<'a> {
                 replayed.exit = replayed.exit.worse(Exit::Vacuous);
             }
 
+            if let Some(ignored) = outcome.stats.driver.describe_ignored() {
+                replayed.append(&ignored);
+            }
+
             let applied = outcome.fates.applied;
             let listed = outcome.fates.listed;
             if listed > 0 {

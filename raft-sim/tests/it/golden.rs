@@ -102,10 +102,20 @@ fn the_corpus_is_clean() {
             "rerun: cargo run --release -p raft-sim -- replay {}",
             path.display()
         );
+        let ignored = outcome.stats.driver.ignored_exceptions;
+        assert_eq!(ignored, 0, "{} no longer describes its run", path.display());
         seen += 1;
     }
 
     assert!(seen > 0, "an empty corpus shows nothing");
+}
+
+#[test]
+#[cfg(feature = "layer")]
+#[should_panic(expected = "of the `exceptions`, which this system does not support")]
+fn an_old_schedule_of_the_layer_runs_but_does_not_pass_for_its_recorded_run() {
+    let schedule = include_str!("../../testdata/schedules/layer-on-bare-nodes.json");
+    raft_sim::check::replay(&raft_sim::layer::system(), schedule, &[]);
 }
 
 #[test]

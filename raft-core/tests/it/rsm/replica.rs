@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use raft_core::{
-    Boot, BootId, Configuration, Entries, Entry, EntryKind, Input, Instant, LogIndex, LogPosition,
-    NodeId, Options, Outcome, Output, Proposal, ProposeError, Rejected, Role, SnapshotMeta, Term,
+    Boot, BootId, ConfigAction, ConfigChange, Configuration, Entries, Entry, EntryKind, Input,
+    Instant, LogIndex, LogPosition, NodeId, Options, Outcome, Output, Proposal, ProposeError,
+    Rejected, Role, SnapshotMeta, Term,
     chunk::SnapshotDigest,
     driver::MemoryLog,
     rsm::{
@@ -15,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     rig::{MS, hard_state, with},
-    rsm::world::{Ended, World},
+    rsm::world::{Ended, Host, World},
 };
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -344,6 +345,37 @@ fn a_stopped_state_machine_recovers_from_a_later_snapshot() {
     world.write(&Write::Run(1));
     world.assert_equal();
     assert_eq!(world.hosts[behind].replica.machine().0.sum, 23);
+}
+
+#[test]
+fn a_stopped_state_machine_installs_the_snapshot_that_makes_it_a_witness() {
+    let mut world = World::new(3, short_logs(), || Serde(Fragile::default()));
+    world.write(&Write::Run(1));
+    world.assert_equal();
+
+    let leader = world.leader();
+    let failed = (leader + 1) % 3;
+    world.hosts[failed].replica.machine().0.broken.set(true);
+    world.write(&Write::Run(1));
+    while world.hosts[failed].replica.stopped().is_none() {
+        world.turn();
+    }
+
+    world.hosts[failed].up = false;
+    let action = ConfigAction::ToWitness { node: NodeId(failed as u64 + 1) };
+    let change = ConfigChange { expect: None, action, force: false };
+    world.step(leader, Input::ChangeConfig(Box::new(change)));
+    for _ in 0..20 {
+        world.write(&Write::Run(1));
+    }
+    world.hosts[failed].up = true;
+    world.wait(10_000 * MS);
+
+    let Host { replica, disk, .. } = &mut world.hosts[failed];
+    let snapshot = disk.boot().0.snapshot.expect("the witness has a snapshot");
+    assert!(snapshot.lacks_data());
+    assert_eq!(replica.stopped(), None);
+    assert!(replica.node().applied() >= snapshot.index());
 }
 
 /// A state machine that fails and recovers must not override the leader eligibility that an

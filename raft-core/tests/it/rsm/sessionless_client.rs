@@ -78,6 +78,26 @@ fn a_write_without_a_session_is_retried_only_if_that_is_safe() {
 }
 
 #[test]
+fn a_read_moves_on_from_a_server_that_responds_only_with_busy() {
+    let mut peers = Peers::new((1..=2).map(NodeId), 300 * MS).unwrap();
+    peers.success(NodeId(1));
+    let mut client = SessionlessClient::<Sum>::new(peers, SECOND);
+    let read = Request::Read(ReadRequest::default(), ());
+    client.ask(read, Repeat::Safe, Some(Instant(10 * SECOND)));
+
+    let mut now = Instant(SECOND);
+    loop {
+        match client.poll(now) {
+            Some(Action::Send { to: NodeId(1), tag, .. }) => client.answer(now, tag, Answer::Busy),
+            Some(Action::Send { .. }) => break,
+            Some(Action::Done { result, .. }) => panic!("only n1 was asked: {result:?}"),
+            None => now = client.deadline().unwrap(),
+        }
+    }
+    assert!(now < Instant(2 * SECOND), "{now:?}");
+}
+
+#[test]
 fn the_error_lists_each_servers_failure_when_all_servers_fail() {
     let peers = Peers::new((1..=2).map(NodeId), 300 * MS).unwrap();
     let mut client = SessionlessClient::<Sum>::new(peers, SECOND);

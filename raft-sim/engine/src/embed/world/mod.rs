@@ -9,6 +9,7 @@ mod backlog;
 mod clients;
 mod faults;
 mod frames;
+mod ignored;
 mod large_frames;
 mod observe;
 mod operator;
@@ -334,6 +335,7 @@ impl World<'_> {
         let mut stats = self.stats.clone();
         stats.marks.iter_mut().zip(oracles.hits()).for_each(|(sum, count)| *sum += count);
         stats.checks = oracles.checks().to_vec();
+        stats.driver = self.driver_stats();
 
         stats.axes = self.faults.summary(self.schedule);
         let excluded = Activity::ALL.into_iter().filter(|activity| !self.has(*activity));

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use raft_core::{
     Instant, LogIndex, NodeId, ReadLevel, ReadRequest,
     client::{
-        Action, Answer, CallId, Failure, Peers, Repeat, Request, SessionAction, SessionClient,
-        SessionEnd, SessionlessClient, Tag,
+        Action, Answer, CallId, Failure, Never, Peers, Repeat, Request, SessionAction,
+        SessionClient, SessionEnd, SessionlessClient, Tag,
     },
     rsm::{Cause, Ended, Fired, Limits, Response, SessionId, Write},
 };
@@ -409,6 +409,28 @@ fn outcome(result: Result<AnswerOf, Failure>) -> Outcome {
         Ok(Answer::Read { answer: Found::Tokens(values), .. }) => {
             Outcome::Done(model::found(values.as_deref()))
         }
+        Err(Failure::Never(Never::TooLarge { max })) => {
+            panic!("a command with its session exceeds the simulator's limit of {max} bytes")
+        }
         _ => Outcome::NoEffect,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_expects_no_key_whose_write_was_skipped() {
+        let mut clients = Clients::new(&[NodeId(1)], 100, 0);
+        let at = clients.current_client();
+
+        let reply = Response::Reply(Reply { op: None, swapped: None, lock: None });
+        for (response, is_written) in [(Response::Skipped, false), (reply, true)] {
+            let result = Ok(Answer::Written(response));
+            let done = SessionAction::Done { caller: Purpose::Register, result };
+            clients.on_action(Instant(0), at, done);
+            assert_eq!(clients.clients[at].registered, is_written);
+        }
     }
 }

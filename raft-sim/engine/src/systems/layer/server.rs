@@ -423,3 +423,32 @@ impl Server {
         own.chain(retransmit).min()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use raft_core::{
+        BootId, ClusterId, Configuration, GroupId, HardState, Incarnation,
+        driver::{MemoryLog, NodeState},
+    };
+
+    use super::*;
+
+    #[test]
+    fn a_server_emits_nothing_after_its_node_has_halted() {
+        let disk = HardState::new(ClusterId(0), GroupId(1), NodeId(1), Incarnation(1));
+        let boot = MemoryLog::new(disk, Configuration::default()).boot(BootId(1), 1);
+        let (options, nodes) = (Options::default(), [NodeId(2)]);
+        let mut server = Server::boot(options, boot, Bytes::new(), &nodes, 0, Instant(0)).unwrap();
+
+        server.step(Input::Shutdown).unwrap();
+        while let Some(out) = server.poll() {
+            if let Out::Node(Output::Persist(write)) = out {
+                server.step(Input::Persisted(write.ack)).unwrap();
+            }
+        }
+        assert!(NodeState::of(server.node()).halted.is_some());
+
+        server.write(1, 0);
+        assert!(server.poll().is_none());
+    }
+}
