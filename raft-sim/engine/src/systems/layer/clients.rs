@@ -35,6 +35,9 @@ const REQUEST_ELECTIONS: u64 = 16;
 /// The time to live of a session, in election timeouts. An outage of a few expires only some sessions.
 const TTL_ELECTIONS: u64 = 4;
 
+/// The time for which a patient client without a session waits for one response, in election timeouts.
+const PATIENT_ELECTIONS: u64 = 8;
+
 /// The purpose of a request, which determines how its result is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
@@ -97,11 +100,13 @@ pub(super) struct Clients {
 impl Clients {
     /// Creates the clients for the group of `peers`. `seed` must be unique to this boot.
     pub(super) fn new(peers: &[NodeId], election_ns: Ns, seed: u64) -> Self {
+        // Only a patient client learns what a deposed leader reports about its uncommitted entries.
+        let attempt_ns = election_ns * if seed.is_multiple_of(4) { 1 } else { PATIENT_ELECTIONS };
         Self {
             peers: peers.to_vec(),
             election_ns,
             seed,
-            light: SessionlessClient::new(peers_of(peers, election_ns), election_ns),
+            light: SessionlessClient::new(peers_of(peers, election_ns), attempt_ns),
             calls: BTreeMap::new(),
             clients: Vec::new(),
             clients_created: 0,
@@ -149,7 +154,7 @@ impl Clients {
     pub(super) fn write(&mut self, now: Instant, caller: u64, command: Command, choice: u64) {
         let until = self.begin_operation(now, choice);
         let at = self.current_client();
-        if choice.is_multiple_of(8) {
+        if choice.is_multiple_of(4) {
             let write = Request::Write(Write::Run(command));
             let call = self.light.ask(write, Repeat::Unsafe, Some(until));
             self.calls.insert(call, Purpose::Write(caller));
@@ -406,6 +411,10 @@ fn outcome(result: Result<AnswerOf, Failure>) -> Outcome {
             Outcome::Done(model::written(reply.op, reply.swapped))
         }
         Ok(Answer::Written(Response::ReplyLost { .. })) | Err(Failure::Unknown) => Outcome::Unknown,
+        // These respond to other requests, so the model rejects them.
+        Ok(Answer::Written(
+            Response::Opened { .. } | Response::KeptAlive | Response::Closed { .. } | Response::Set,
+        )) => Outcome::Done(model::written(None, None)),
         Ok(Answer::Read { answer: Found::Tokens(values), .. }) => {
             Outcome::Done(model::found(values.as_deref()))
         }
