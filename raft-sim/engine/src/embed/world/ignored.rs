@@ -26,20 +26,11 @@ impl World<'_> {
             | Fault::Kill { .. }
             | Fault::PowerLoss { .. }
             | Fault::Pause { .. }
-            | Fault::LoseDisk { .. }
-            | Fault::Operate { what: Operation::FailWrite, .. } => false,
-            Fault::Operate {
-                what:
-                    Operation::PromoteNow { .. }
-                    | Operation::LeaveJoint
-                    | Operation::ReplaceVoters { explicit_leave: true, .. },
-                ..
-            } => true,
-            Fault::Operate { what, .. } if changes_members(what) => false,
-            Fault::Operate { .. }
-            | Fault::Poison {}
-            | Fault::BreakMachine { .. }
-            | Fault::Hang { .. } => self.application.is_none(),
+            | Fault::LoseDisk { .. } => false,
+            Fault::Operate { what, .. } => self.ignores_request(what),
+            Fault::Poison {} | Fault::BreakMachine { .. } | Fault::Hang { .. } => {
+                self.application.is_none()
+            }
             Fault::AtMoment { strike, .. } => matches!(strike, Strike::OldMessages | Strike::Rush),
             Fault::Relevel { .. }
             | Fault::LoseMajority { .. }
@@ -51,6 +42,20 @@ impl World<'_> {
             | Fault::Strict { .. }
             | Fault::Incident { .. }
             | Fault::Unknown(_) => true,
+        }
+    }
+
+    fn ignores_request(&self, what: &Operation) -> bool {
+        match what {
+            Operation::FailWrite => false,
+            Operation::Conditional { what, .. } => self.ignores_request(what),
+            Operation::PromoteNow { .. }
+            | Operation::LeaveJoint
+            | Operation::ReplaceVoters { explicit_leave: true, .. } => true,
+            Operation::AddLearner { witness: true, .. }
+            | Operation::AddVoter { witness: true, .. }
+            | Operation::ToWitness { .. } => self.application.is_none(),
+            _ => self.application.is_none() && !changes_members(what),
         }
     }
 }
