@@ -372,7 +372,7 @@ fn a_stopped_state_machine_installs_the_snapshot_that_makes_it_a_witness() {
     world.wait(10_000 * MS);
 
     let Host { replica, disk, .. } = &mut world.hosts[failed];
-    let snapshot = disk.boot().0.snapshot.expect("the witness has a snapshot");
+    let snapshot = disk.boot().0.snapshot.clone().expect("the witness has a snapshot");
     assert!(snapshot.lacks_data());
     assert_eq!(replica.stopped(), None);
     assert!(replica.node().applied() >= snapshot.index());
