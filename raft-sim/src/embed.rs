@@ -267,6 +267,7 @@ impl fmt::Display for Exercised {
 #[derive(Clone, PartialEq, Eq)]
 pub struct Failure {
     rule: Option<Rule>,
+    defect: Option<Defect>,
     reason: String,
     /// The seed and the explanation, if a run has failed.
     details: String,
@@ -276,7 +277,7 @@ pub struct Failure {
 
 impl Failure {
     const fn plain(reason: String) -> Self {
-        Self { rule: None, reason, details: String::new(), next_step: String::new() }
+        Self { rule: None, defect: None, reason, details: String::new(), next_step: String::new() }
     }
 
     fn of(system: &System, found: &Found) -> Self {
@@ -297,7 +298,11 @@ impl Failure {
         });
         let name = system.name;
         let details = format!("{name} failed with seed {seed}: {}", text.trim_end());
-        Self { rule, reason, details, next_step }
+        let defect = match &found.verdict {
+            Some(Verdict::Violation(broken)) => broken.defect,
+            _ => None,
+        };
+        Self { rule, defect, reason, details, next_step }
     }
 
     /// Returns the rule that the driver has broken. Returns `None` for a panic, a hang, a driver that
@@ -315,8 +320,8 @@ impl Failure {
 
     #[doc(hidden)]
     #[must_use]
-    pub fn defect(&self) -> Option<Defect> {
-        Defect::ALL.iter().copied().find(|defect| defect.describes(&self.reason))
+    pub const fn defect(&self) -> Option<Defect> {
+        self.defect
     }
 
     #[doc(hidden)]

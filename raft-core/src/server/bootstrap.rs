@@ -89,10 +89,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         let disk = |node| disks.get(&node).copied().filter(|disk| *disk != Incarnation::NONE);
         let is_other_incarnation = disk(me).is_some_and(|known| known != self.disk_of(me));
         if is_other_incarnation {
-            let remedy = "if that disk is lost, remove the node from the cluster and add it again";
-            self.log(format!(
-                "the cluster knows another disk of {me}, so this node cannot vote; {remedy}"
-            ));
+            self.log(super::Remark::OtherDisk(me));
         }
 
         if is_other_incarnation || is_running {

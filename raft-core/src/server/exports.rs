@@ -172,7 +172,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         self.remove_exports(exports, |export| !export.is_downloading);
         if exports.files.len() < FILES_MAX {
             exports.is_exporting = true;
-            self.log("exporting the state for a peer or a backup".into());
+            self.log(super::Remark::Exporting);
             self.todo.push_back(Todo::Machine(MachineTask::Run(job)));
         }
     }
@@ -226,7 +226,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         let Some(exports) = &mut self.exports else { return };
         if exports.files.iter().any(|export| export.file == file) {
             exports.files.retain(|export| export.file != file);
-            self.log(format!("the export {file} is unreadable or corrupt. Check the disk"));
+            self.log(super::Remark::ExportCorrupt(file));
             self.todo.push_back(Todo::File(FileTask::Remove(file.to_string())));
         }
     }

@@ -15,6 +15,7 @@ mod exports;
 mod metrics;
 mod operate;
 mod pieces;
+mod remark;
 mod requests;
 mod start;
 mod work;
@@ -47,6 +48,7 @@ use downloads::Downloads;
 use duplicates::Duplicates;
 use exports::Exports;
 use metrics::{Counters, increment};
+pub use remark::Remark;
 pub use work::{Fact, Figure, FileTask, Folder, Halted, MachineTask, Todo, Who};
 
 /// The file with the newest [`FileWork::Note`](crate::driver::FileWork::Note).
@@ -340,9 +342,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         let Some(index) = newest.map(|newest| newest.meta.index()) else { return };
 
         if self.corrupt_snapshot != Some(index) {
-            self.log(format!(
-                "snapshot file {file} is unreadable or corrupt; taking a new snapshot. Check the disk"
-            ));
+            self.log(Remark::SnapshotCorrupt(file));
         }
         self.corrupt_snapshot = Some(index);
         self.needs_replacement = true;
@@ -423,8 +423,7 @@ impl<M: Format, C: Clone> Server<M, C> {
                 self.update_hello();
                 return Ok(Some(Todo::Greet(self.hello.clone())));
             } else if let Some(missing) = self.poll_missing_members(now) {
-                let why = "the cluster is bootstrapped once all initial members are running";
-                return Ok(Some(Todo::Say(format!("waiting for {missing}: {why}"))));
+                return Ok(Some(Todo::Say(Remark::AwaitsMembers(missing))));
             } else if !self.bootstrap_if_ready(now)? {
                 // Emit the journal batch last, so that as many writes as possible share one sync.
                 return Ok(self.journal.next_batch().map(|batch| Todo::Write(Box::new(batch))));
@@ -460,8 +459,8 @@ impl<M: Format, C: Clone> Server<M, C> {
         let _stale = self.replica.step(now, input);
     }
 
-    fn log(&mut self, line: String) {
-        self.todo.push_back(Todo::Say(line));
+    fn log(&mut self, remark: Remark) {
+        self.todo.push_back(Todo::Say(remark));
     }
 
     fn disk_of(&self, id: NodeId) -> Incarnation {
@@ -547,16 +546,13 @@ impl<M: Format, C: Clone> Server<M, C> {
     /// remembers a failed snapshot.
     fn on_machine_fault(&mut self, event: &Event<M>) {
         match event {
-            Event::Stopped(why) => self.log(format!("the state machine has stopped: {why}")),
+            Event::Stopped(why) => self.log(Remark::MachineStopped(Box::new(why.clone()))),
             Event::Unwritable(why) => {
                 let index = self.node().applied();
                 self.snapshot_failure = Some(SnapshotFailure { index, reason: why.to_string() });
-                self.log(format!("cannot serialize the state machine for a snapshot: {why}"));
+                self.log(Remark::Unwritable(*why));
             }
-            Event::NeverReadable(index) => self.log(format!(
-                "entry {index} has no effect: an earlier release has appended a command that its \
-                 own types cannot decode"
-            )),
+            Event::NeverReadable(index) => self.log(Remark::NeverReadable(*index)),
             _ => {}
         }
     }
@@ -608,25 +604,18 @@ impl<M: Format, C: Clone> Server<M, C> {
         let me = self.node().id();
         match output {
             Output::RoleChanged { role, term } => {
-                self.log(format!("{me} is {role} in term {term}"))
+                self.log(Remark::Role { node: me, role: *role, term: *term })
             }
             Output::ConfigChanged(change) => {
-                let members = change.configuration.members();
-                let members: Vec<String> = members.iter().map(ToString::to_string).collect();
                 self.is_hello_stale = true;
                 self.share_book_if_full();
-                self.log(format!("the members are {}", members.join(", ")));
+                self.log(Remark::Members(change.configuration.members().into()));
             }
             Output::LifecycleChanged { lifecycle, reason } => {
-                let why = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
-                self.log(format!("{me} is {lifecycle}{why}"));
+                self.log(Remark::Lifecycle { node: me, lifecycle: *lifecycle, reason: *reason });
                 // A node that can vote only waits for a snapshot.
                 if *lifecycle == Lifecycle::Quarantined && !self.node().can_vote() {
-                    self.log(
-                        "this node's disk has lost data; remove the node from the cluster and add \
-                         it again with an empty disk"
-                            .into(),
-                    );
+                    self.log(Remark::DataLost);
                 }
             }
             _ => {}

@@ -57,7 +57,7 @@ pub enum Todo<M: Format, C> {
     /// Perform this operation in the data directory.
     File(FileTask<M, C>),
     /// Write this line to the operator's log.
-    Say(String),
+    Say(super::Remark),
     /// An informational event, such as a role change, a membership change or the end of an
     /// operation. It may be ignored, with two exceptions that the embedding program opts into:
     /// messages after [`Server::emit_messages`](super::Server::emit_messages), and reads of entries

@@ -29,9 +29,9 @@ pub mod embed;
 pub mod error;
 #[doc(hidden)]
 pub mod escape;
-pub mod exit;
 #[doc(hidden)]
-pub mod explain;
+pub mod evidence;
+pub mod exit;
 #[doc(hidden)]
 pub mod files;
 #[cfg(feature = "embed")]

@@ -43,19 +43,61 @@ pub struct Subject {
     pub group: Option<String>,
 }
 
-/// The description of a violation.
+/// The description of a violation or a remark, with what it is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 pub struct Details {
     pub(crate) text: String,
-    /// `None` if the oracle only passes on a text, such as an error of the system under test.
-    pub(crate) subject: Option<Box<Subject>>,
+    pub(crate) subject: Box<Subject>,
+    pub(crate) cause: Option<Cause>,
 }
 
+/// The part of a violation that tells it from the others of its rule and defect. It goes into the
+/// finding ID, so it contains no nodes, terms or times.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum Cause {
+    /// The name of the check that has failed, or of the value that is wrong.
+    Named(&'static str),
+    /// Two nodes have different states after the same entries.
+    StateDiffers,
+    /// No node has applied an acknowledged write.
+    NeverApplied,
+    /// A file of this kind, such as `journal-`, is corrupt.
+    CorruptFile(String),
+    /// The first words of an error of the system under test, which has no other form than its text.
+    Quoted(Vec<String>),
+}
+
+impl Cause {
+    /// Returns the words that this cause adds to a finding ID.
+    pub fn words(&self) -> Vec<String> {
+        match self {
+            Self::Named(name) => vec![(*name).to_owned()],
+            Self::StateDiffers => vec!["state-differs".to_owned()],
+            Self::NeverApplied => vec!["never-applied".to_owned()],
+            Self::CorruptFile(kind) => vec!["corrupt-file".to_owned(), kind.clone()],
+            Self::Quoted(words) => words.clone(),
+        }
+    }
+}
+
+/// The number of words of a quoted error that identify it. Later ones tend to vary between runs.
+const QUOTED_WORDS: usize = 6;
+
 impl Details {
-    /// Passes on a `text` whose subject the oracle does not know.
+    /// Passes on the `text` of an error of the system under test.
     pub fn quote(text: impl Into<String>) -> Self {
-        Self { text: text.into(), subject: None }
+        let text = text.into();
+        let start = text.split([',', ';', '{', '[']).next().unwrap_or_default().split_whitespace();
+        let words = start.filter(|word| !word.contains(|c: char| c.is_ascii_digit()));
+        let cause = Cause::Quoted(words.take(QUOTED_WORDS).map(str::to_owned).collect());
+        Self { text, subject: Box::default(), cause: Some(cause) }
+    }
+
+    /// States the `cause`.
+    pub fn because(self, cause: Cause) -> Self {
+        Self { cause: Some(cause), ..self }
     }
 
     /// Makes the text a part of a longer one.
@@ -73,9 +115,8 @@ pub trait About {
 
 impl About for Details {
     fn about(mut self, parts: &[&dyn Part]) -> Details {
-        let subject = self.subject.get_or_insert_default();
         for part in parts {
-            part.add_to(subject);
+            part.add_to(&mut self.subject);
         }
         self
     }
@@ -83,7 +124,7 @@ impl About for Details {
 
 impl About for String {
     fn about(self, parts: &[&dyn Part]) -> Details {
-        Details::quote(self).about(parts)
+        Details { text: self, subject: Box::default(), cause: None }.about(parts)
     }
 }
 

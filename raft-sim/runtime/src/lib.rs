@@ -7,7 +7,7 @@ pub mod runtime;
 
 // The simulator's packages all name the engine's modules by the same paths.
 use raft_sim_engine::{
-    digest, escape, explain, fault, oracle, outcome, process, random, schedule, system, tape,
+    digest, escape, evidence, fault, oracle, outcome, process, random, schedule, system, tape,
     units, workload, world,
 };
 pub use runtime::cluster::{Cluster, ClusterBuilder, NamedGroups};

@@ -2,4 +2,4 @@
 
 pub mod story;
 
-pub(crate) use raft_sim_engine::explain::evidence;
+pub(crate) use raft_sim_engine::evidence;

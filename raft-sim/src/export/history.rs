@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Refused;
 use crate::{
+    explain::evidence::{self, Evidence, OperationStep},
     lin::{formats::edn::PAIR_TAG, history::Operation},
     outcome::{Line, RunOutcome, Verdict},
-    trace::note::{Note, OperationStep},
     units::Ns,
     workload::kv::{Call, Reply},
 };
@@ -119,12 +119,12 @@ impl Times {
     fn of(lines: &[Line]) -> Self {
         let mut times = Self::default();
         for line in lines {
-            for note in Note::all_in(line) {
-                match note {
-                    Note::Operation { op, step: OperationStep::Begun { .. } } => {
+            for fact in evidence::of_kind(&line.rest, "operation") {
+                match fact {
+                    Evidence::Operation { op, step: OperationStep::Begun { .. } } => {
                         times.begun.insert(op, line.t);
                     }
-                    Note::Operation { op, step: OperationStep::Returned { .. } } => {
+                    Evidence::Operation { op, step: OperationStep::Returned { .. } } => {
                         times.returned.insert(op, line.t);
                     }
                     _ => {}

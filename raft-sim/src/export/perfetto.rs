@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use raft_json::{Value, json};
 
 use crate::{
+    explain::evidence::{self, Evidence, OperationStep},
     outcome::Line,
     schedule::Schedule,
-    story::{self, cluster::notes, words},
-    trace::note::{Note, OperationStep},
+    story::{self, words},
     units::Ns,
 };
 
@@ -171,20 +171,22 @@ fn operations(lines: &[Line], end: Ns) -> Vec<Value> {
     };
 
     for line in lines {
-        for note in notes(line) {
-            let Note::Operation { op, step } = Note::of(note) else { continue };
-            match step {
+        for fact in evidence::of_kind(&line.rest, "operation") {
+            let Evidence::Operation { op, step } = fact else { continue };
+            let outcome = match step {
                 OperationStep::Begun { client } => {
                     pending.insert(op, (client, line.t));
+                    continue;
                 }
-                OperationStep::Returned { .. }
-                | OperationStep::Rejected
-                | OperationStep::Abandoned => {
-                    if let Some((client, since)) = pending.remove(&op) {
-                        close(client, op, Span::between(since, line.t), note);
-                    }
+                OperationStep::Returned { index, reply } => {
+                    format!("completed at log index {index}{}", words::reply(&reply))
                 }
-                OperationStep::Accepted | OperationStep::RejectedByNode { .. } => {}
+                OperationStep::Rejected => "rejected".to_owned(),
+                OperationStep::Abandoned => "unknown".to_owned(),
+                _ => continue,
+            };
+            if let Some((client, since)) = pending.remove(&op) {
+                close(client, op, Span::between(since, line.t), &outcome);
             }
         }
     }

@@ -17,11 +17,11 @@ use raft_json::Value;
 
 use super::{Refused, Run};
 use crate::{
+    explain::evidence::{self, Evidence, OperationStep},
     outcome::{Line, Verdict},
     process::{Process, core::Core},
     schedule::{ClientOp, Fault},
     story::{self, cluster::Cluster, words},
-    trace::note::{Note, OperationStep},
     units::Ns,
     workload::kv::Call,
     world::script::{END, EVENT},
@@ -187,8 +187,9 @@ impl Script<'_> {
         self.cluster.take(place, line);
         let now = self.cluster.node(n);
 
-        let accepted = Note::all_in(line)
-            .any(|note| matches!(note, Note::Operation { step: OperationStep::Accepted, .. }));
+        let accepted = evidence::of_kind(&line.rest, "operation").any(|fact| {
+            matches!(fact, Evidence::Operation { step: OperationStep::Accepted { .. }, .. })
+        });
         match line.ev.as_str() {
             "boot" if before.boots > 0 => {
                 let was_down = self.running.insert(n);
@@ -212,8 +213,8 @@ impl Script<'_> {
             _ => {}
         }
 
-        for note in Note::all_in(line) {
-            if let Note::Down { node, has_lost_writes } = note {
+        for fact in evidence::of_kind(&line.rest, "down") {
+            if let Evidence::Down { n: node, has_lost_writes } = fact {
                 let was_up = self.running.remove(&node);
                 if was_up {
                     let keep = if has_lost_writes { "0" } else { "all" };

@@ -68,7 +68,7 @@ impl TryFrom<String> for Fingerprint {
 }
 
 /// Computes the fingerprint of an invariant violation. `trace` may be empty or incomplete, in which
-/// case only the message describes the cause.
+/// case only the oracle describes the cause.
 #[must_use]
 pub fn of_violation(violation: &Violation, trace: &[Line]) -> Fingerprint {
     let Signature { words, twin_rule } = cause::describe(violation, trace);
@@ -101,8 +101,8 @@ mod tests {
 
     use super::{Crash, Fingerprint, of_panic, of_violation};
     use crate::{
-        explain::evidence::{self, Evidence, Overdue, Topic},
-        oracle::{Rule, Violation},
+        explain::evidence::{self, Evidence, OperationStep, Overdue},
+        oracle::{Cause, Defect, Details, Rule, Violation, coverage::Point},
         outcome::Line,
     };
 
@@ -113,12 +113,9 @@ mod tests {
             at: event * 10,
             node: None,
             reason: format!("at {event}"),
+            defect: None,
+            cause: None,
         }
-    }
-
-    /// Returns the fingerprint of a violation that has no trace.
-    fn of_message(rule: Rule, reason: String) -> Fingerprint {
-        of_violation(&Violation { rule, reason, ..violation(0) }, &[])
     }
 
     fn line(i: u64, n: u64, rest: &raft_json::Value) -> Line {
@@ -158,48 +155,31 @@ mod tests {
     }
 
     #[test]
-    fn liveness_failures_are_distinguished_by_their_symptom() {
-        let live = |reason: &str| {
-            let reason = reason.to_owned();
-            of_violation(&Violation { rule: Rule::Live, reason, ..violation(9) }, &[])
-        };
-        let first = live("no probe: nobody leads; waiting: n1; n1 Voter Follower term 4");
-        assert_eq!(first, live("no probe: nobody leads; waiting: n2; n2 Voter Candidate term 7"));
-
-        let others = [
-            live("no probe: nothing commits: n1: Leader in term 4"),
-            live("operations stayed open: nobody leads: n1: Follower in term 4"),
-            live("n2 stopped on an intact disk: apply gap"),
-            live("n2 stopped on an intact disk: entry 7 is not the one that was read"),
-        ];
-        for (at, other) in others.iter().enumerate() {
-            assert!(*other != first && !others[..at].contains(other), "{at}");
-        }
-    }
-
-    #[test]
     fn the_stalls_behind_a_dead_connection_have_one_id() {
-        let stall = |symptom: &str, keeps_dead_connection: bool| {
+        let stall = |defect: Defect, keeps_dead_connection: bool| {
             let overdue = Overdue { keeps_dead_connection, ..Overdue::default() };
             let mut last = line(9, 1, &json!({}));
             evidence::append(&mut last.rest, &Evidence::Overdue(overdue));
 
-            let reason = format!("no write committed after healing: {symptom}");
-            of_violation(&Violation { rule: Rule::Live, reason, ..violation(9) }, &[last])
+            of_violation(
+                &Violation { rule: Rule::Live, defect: Some(defect), ..violation(9) },
+                &[last],
+            )
         };
 
-        let leaderless = stall("there is no leader", true);
-        assert_eq!(leaderless, stall("the members agree", true));
-        assert_ne!(leaderless, stall("there is no leader", false));
+        let leaderless = stall(Defect::NoCommitAfterHealing, true);
+        assert_eq!(leaderless, stall(Defect::OperationsPending, true));
+        assert_ne!(leaderless, stall(Defect::NoCommitAfterHealing, false));
     }
 
     /// Returns the fingerprint of a stall in which n1 leads and a call fails with `error`. Both
     /// happen in the named `group`, if there is one.
-    fn of_failing_call(group: Option<&str>, error: &str) -> Fingerprint {
+    fn of_failing_call(group: Option<&str>, error: Point) -> Fingerprint {
         let view = json!({"role": "Leader", "term": 1, "last": "0/0", "commit": 0, "applied": 0});
-        let note = format!("call 7 operation 7 fails: {error}");
+        let step = OperationStep::Failed { error: String::new(), point: Some(error) };
         let boot = Line { ev: "boot".into(), ..line(0, 1, &json!({"view": view})) };
-        let mut trace = [boot, line(9, 1, &json!({"out": [note]}))];
+        let mut trace = [boot, line(9, 1, &json!({}))];
+        evidence::append(&mut trace[1].rest, &Evidence::Operation { op: 7, step });
 
         if let Some(group) = group {
             for outer in &mut trace {
@@ -218,135 +198,54 @@ mod tests {
 
     #[test]
     fn calls_that_keep_failing_are_told_apart_by_their_error_in_any_group() {
-        let timeout = of_failing_call(None, "n1 did not respond in time");
-        let expiry = of_failing_call(None, "the session has expired");
+        let timeout = of_failing_call(None, Point::CallTimedOut);
+        let expiry = of_failing_call(None, Point::CallSessionEnded);
         assert_ne!(timeout, expiry);
 
-        assert_eq!(timeout, of_failing_call(None, "n2 did not respond in time"));
-        assert_eq!(timeout, of_failing_call(Some("g0"), "n1 did not respond in time"));
-        assert_eq!(expiry, of_failing_call(Some("g0"), "the session has expired"));
+        assert_eq!(timeout, of_failing_call(Some("g0"), Point::CallTimedOut));
+        assert_eq!(expiry, of_failing_call(Some("g0"), Point::CallSessionEnded));
+    }
+
+    /// Returns the fingerprint of a violation that has no trace.
+    fn of_defect(defect: Defect, details: Details) -> Fingerprint {
+        of_violation(&defect.at(None, details).unwrap_err().violation(0, 0), &[])
     }
 
     #[test]
-    fn the_error_of_a_stopped_node_counts_even_if_it_contains_numbers() {
-        let stopped = |error: &str| {
-            let reason = format!("n2 stopped on an intact disk: {error}");
-            of_violation(&Violation { rule: Rule::Live, reason, ..violation(9) }, &[])
-        };
-        assert_eq!(stopped("entry 7 is missing"), stopped("entry 12 is missing"));
-        assert_ne!(stopped("entry 7 is missing"), stopped("snapshot 7 is too old"));
-    }
+    fn the_defect_and_its_cause_count_but_the_wording_does_not() {
+        let stopped = |error: &str| Details::quote(error);
+        let id = of_defect(Defect::Stopped, stopped("entry 7 is missing"));
 
-    #[test]
-    fn a_change_at_a_restart_is_identified_by_what_changes_but_not_by_how() {
-        let changed = |property: &str, after: &str| {
-            let reason = format!(
-                "n1: a restart would change its {property}: Parts {{ voters: [1], learners: [] }} \
-                 before, Parts {{ {after} }} after"
-            );
-            of_message(Rule::SameAfterRestart, reason)
-        };
-
-        let voters = changed("configuration", "voters: [2], learners: []");
-        let learners = changed("configuration", "voters: [1], learners: [2]");
-        assert_eq!(voters, learners);
-        assert_ne!(voters, changed("settings", "voters: [2], learners: []"));
-    }
-
-    #[test]
-    fn a_failed_restart_is_identified_by_its_error() {
-        let failed = |error: &str| {
-            let reason = format!("restart would fail: {error}: n1 must start");
-            of_message(Rule::SameAfterRestart, reason)
-        };
-
-        assert_ne!(failed("the log holds 9 terms"), failed("the state machine is at index 21"));
-    }
-
-    #[test]
-    fn corruption_is_identified_by_the_kind_of_file() {
-        let lost = |damage: &str| {
-            let reason = format!("durable write lost: if n1 lost power now: {damage}");
-            of_message(Rule::StoreDurable, reason)
-        };
-
-        let empty_log = lost("/n3 is damaged: its log is empty");
-        let no_log = lost("/n1 is damaged: it contains snapshot-7, but the log is missing");
-        let journal = lost("/n1/journal-1-1 is damaged: the record at byte 64 is corrupt");
-        assert_eq!(empty_log, no_log);
-        assert_ne!(empty_log, journal);
+        assert_eq!(id, of_defect(Defect::Stopped, stopped("entry 12 is missing")));
+        assert_eq!(
+            id,
+            of_defect(
+                Defect::Stopped,
+                stopped("entry 7 is missing").within(|text| format!("in group users, {text}"))
+            )
+        );
+        assert_ne!(id, of_defect(Defect::Stopped, stopped("snapshot 7 is too old")));
+        assert_ne!(id, of_defect(Defect::OperationsPending, stopped("entry 7 is missing")));
     }
 
     #[test]
     fn a_corrupt_file_has_one_id_whether_a_real_or_a_trial_restart_finds_it() {
-        let damage = "/n1/journal-1-1 is damaged: the record at byte 64 is corrupt";
-
-        let trial = of_message(Rule::StoreDurable, format!("durable write lost: {damage}"));
-        let real =
-            of_message(Rule::CorruptionReal, format!("intact disk reported as corrupt: {damage}"));
-        assert_eq!(trial, real);
-
-        let unspecified = "intact disk reported as corrupt: n1 waits for its repair";
-        assert_ne!(real, of_message(Rule::CorruptionReal, unspecified.to_owned()));
-    }
-
-    #[test]
-    fn unsynced_files_do_not_count() {
-        let lost = |changes: &str| {
-            let text = format!("has not synced, when it stops: {changes}");
-            let mut last = line(1, 2, &json!({}));
-            evidence::append(&mut last.rest, &Evidence::Output { n: 2, topic: Topic::Files, text });
-
-            let reason = "durable write lost: /n2/journal-1-1 is damaged".to_owned();
-            of_violation(&Violation { rule: Rule::StoreDurable, reason, ..violation(1) }, &[last])
+        let corrupt = |kind: &str, text: &str| {
+            Details::quote(text).because(Cause::CorruptFile(kind.to_owned()))
         };
+        let trial = of_defect(Defect::DurableWriteLost, corrupt("journal-", "a record is corrupt"));
 
         assert_eq!(
-            lost("data in `journal-1-1`"),
-            lost("data in `MANIFEST`, data in `journal-1-1`")
+            trial,
+            of_defect(Defect::FalseCorruption, corrupt("journal-", "it is too short"))
         );
-    }
-
-    #[test]
-    fn the_name_of_a_group_does_not_count() {
-        let lost = |details: &str| {
-            of_message(Rule::StoreDurable, format!("durable write lost: {details}"))
-        };
-
-        let forgotten = lost("n2 had persisted term 5, but started with term 3");
-        assert_eq!(forgotten, lost("in group users, n1 had persisted term 4, but started empty"));
-        assert_ne!(forgotten, lost("in group users, n1 would start with a new incarnation"));
-    }
-
-    #[test]
-    fn the_roles_of_a_member_that_ignores_its_configuration_do_not_count() {
-        let wrong = |headline: &str| {
-            let reason = format!("{headline}: n1 disagrees with the configuration at index 14");
-            of_message(Rule::Healthy, reason)
-        };
-
-        let witness = wrong("a member that is configured as a Witness acts as a Voter");
-        let voter = wrong("a member that is configured as a Voter acts as a Learner");
-        let removed = wrong("a removed member still acts as a Voter");
-        assert_eq!(witness, voter);
-        assert_ne!(witness, removed);
-        assert_eq!(removed, wrong("a removed member still acts as a Learner"));
-    }
-
-    #[test]
-    fn an_overflow_is_identified_by_its_queue_alone() {
-        let bounded = |reason: &str, kind: &str| {
-            let reason = reason.to_owned();
-            let violation = Violation { rule: Rule::Bounded, reason, ..violation(0) };
-            of_violation(&violation, &[line(0, 1, &json!({ "kind": kind }))])
-        };
-
-        let first = bounded("n7 has 2 proposals that wait, more than its limit of 1", "append");
-        let other = bounded("n1 has 9 proposals that wait, more than its limit of 8", "pre-vote");
-        assert_eq!(first, other);
         assert_ne!(
-            first,
-            bounded("n1 has 9 appends on their way, more than its limit of 8", "append")
+            trial,
+            of_defect(Defect::DurableWriteLost, corrupt("MANIFEST", "a record is corrupt"))
+        );
+        assert_ne!(
+            trial,
+            of_defect(Defect::FalseCorruption, Details::quote("a record is corrupt"))
         );
     }
 

@@ -258,10 +258,8 @@ impl Runner {
         let original = suspect.violation()?;
         println!("shrinking the run that failed with: {}", neutralised(&original.reason));
 
-        // One rule has several defects, and a reason starts with the name of its defect.
-        let kind = |violation: &Violation| {
-            (violation.rule, violation.reason.split(':').next().map(without_digits))
-        };
+        let kind =
+            |violation: &Violation| (violation.rule, violation.defect, violation.cause.clone());
         let attempt = |schedule: &Schedule| {
             let candidate =
                 run(schedule, RunOptions { materialise: true, ..RunOptions::default() });
@@ -296,9 +294,6 @@ impl ClusterRun {
     }
 }
 
-fn without_digits(text: &str) -> String {
-    text.replace(|letter: char| letter.is_ascii_digit(), "")
-}
 
 fn traced() -> RunOptions {
     RunOptions { trace: true, ..RunOptions::default() }

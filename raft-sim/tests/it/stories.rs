@@ -93,12 +93,19 @@ fn a_reply_that_waited_for_the_disk_is_shown_with_its_request() {
     let message = |kind: &str| json!({ "kind": kind, "term": 2, "text": format!("a {kind}") });
     let fact = |name: &str, kind| json!({ name: { "n": 3, "peer": 2, "message": message(kind) } });
     let received = json!({ "evidence": fact("received", "heartbeat").to_string() });
-    let done = json!({ "evidence": fact("sent", "response").to_string() });
+    let subject = json!({ "violation": { "nodes": [3, 2], "entries": [1] } });
+    let done = json!({ "evidence": format!("{}\n{subject}", fact("sent", "response")) });
     let (schedule, lines) =
         trace_of_n3(&[("boot", json!({})), ("deliver", received), ("write-done", done)]);
 
     let reason = "n3 acknowledges up to 1 to n2".to_owned();
-    let failure = Failure { rule: Some(Rule::PersistBeforeSend), event: 2, reason };
+    let failure = Failure {
+        rule: Some(Rule::PersistBeforeSend),
+        defect: None,
+        cause: None,
+        event: 2,
+        reason,
+    };
     let explanation = story::story(&schedule, &lines, Some(&failure), Detail::Short);
     assert!(explanation.contains("n3 receives from n2 (term 2): a heartbeat"), "{explanation}");
     assert!(explanation.contains("not on its sender's disk"), "{explanation}");
@@ -260,8 +267,7 @@ fn the_steps_of_an_explanation_do_not_depend_on_the_wording_of_its_violation() {
         let (schedule, trace, violation) = failures.next().unwrap();
 
         let steps = |reason: &str| {
-            let rule = Some(violation.rule);
-            let failure = Failure { rule, event: violation.event, reason: reason.to_owned() };
+            let failure = Failure { reason: reason.to_owned(), ..Failure::from(&violation) };
             let text = story::story(&schedule, &trace, Some(&failure), Detail::Short);
             text.split_once("BROKEN").unwrap().0.to_owned()
         };

@@ -50,9 +50,11 @@ fn last_of(view: &Value) -> (u64, u64) {
     (term.parse().unwrap(), index.parse().unwrap())
 }
 
-fn has_note(line: &Line, predicate: impl Fn(&str) -> bool) -> bool {
-    let Some(notes) = line.rest.get("out").and_then(Value::as_array) else { return false };
-    notes.iter().any(|note| predicate(note.as_str().unwrap()))
+/// Returns whether `line` has a fact of this `kind` that satisfies `predicate`.
+fn has_fact(line: &Line, kind: &str, predicate: impl Fn(&Value) -> bool) -> bool {
+    let all = line.rest.get("evidence").and_then(Value::as_str).unwrap_or_default().lines();
+    let mut facts = all.map(|fact| raft_json::from_str::<Value>(fact).unwrap());
+    facts.any(|fact| fact.get(kind).is_some_and(&predicate))
 }
 
 fn numbers(text: &str) -> Vec<u64> {
@@ -113,8 +115,7 @@ fn claims(text: &str, node: u64, lines: &[Line]) -> Vec<(&'static str, bool)> {
 
     check(" receives from n", &|args| line.ev == "chunk" || line.rest["from"] == args[0]);
     check(" sends to n", &|args| {
-        text.contains("of the snapshot")
-            || has_note(line, |note| note.ends_with(&format!(" to n{}", args[0])))
+        text.contains("of the snapshot") || has_fact(line, "send", |fact| fact["peer"] == args[0])
     });
     check(" restarts from its disk in term ", &|args| {
         line.ev == "boot"
@@ -146,9 +147,7 @@ fn claims(text: &str, node: u64, lines: &[Line]) -> Vec<(&'static str, bool)> {
     check(" has applied entr", &|args| {
         before["applied"] == args[0] - 1 && now["applied"] == args[args.len() - 1]
     });
-    check(" stops before it has persisted ", &|_| {
-        has_note(line, |note| note.starts_with(&format!("n{node} is down")))
-    });
+    check(" stops before it has persisted ", &|_| has_fact(line, "down", |fact| fact["n"] == node));
 
     found
 }
@@ -344,15 +343,9 @@ fn wrong_step(trace: &Trace) -> Option<(usize, String)> {
 #[test]
 fn a_step_in_an_event_of_the_operator_belongs_to_the_node_that_took_it() {
     let (mut trace, _) = traced(&raft_sim::systems()[0], "harsh", 211);
-    let applies = |line: &Line| line.n == 0 && has_note(line, |note| note.starts_with("apply "));
+    let applies = |line: &Line| line.n == 0 && has_fact(line, "apply", |_| true);
     let at = trace.lines.iter().position(applies).expect("the seed should have such an event");
     trace.lines.truncate(at + 200);
-    assert_eq!(wrong_step(&trace), None);
-
-    // A trace of an earlier version does not name that node.
-    for line in &mut trace.lines {
-        line.rest.swap_remove("evidence");
-    }
     assert_eq!(wrong_step(&trace), None);
 }
 
@@ -403,10 +396,10 @@ fn describe_event(field: &str, value: Value) -> String {
 
 #[test]
 fn a_command_is_shown_in_words_rather_than_as_json() {
-    let text = r#"executes {"Lock":{"TryAcquire":[98]}} and {"Swap":{"old":null}} at index 9"#;
-    let fact = json!({"output": {"n": 1, "topic": "session", "text": text}});
+    let command = r#"{"Lock":{"TryAcquire":[98]}}"#;
+    let fact = json!({"output": {"n": 1, "output": {"executed": {"op": 4, "command": command, "index": 9}}}});
     let shown = describe_event("evidence", fact.to_string().into());
-    let expected = "n1 executes lock (try acquire [98]) and swap (old none) at index 9";
+    let expected = "n1 executes operation 4, lock (try acquire [98]), at index 9";
     assert!(shown.contains(expected), "{shown}");
 }
 

@@ -5,6 +5,7 @@ use std::{any::Any, io};
 use bytes::Bytes;
 use raft_core::{GroupId, NodeId};
 
+use super::Decided;
 use crate::{Access, Identity};
 
 /// Identifies a connection. A number is never used twice in one engine.
@@ -56,7 +57,7 @@ pub enum Action {
     /// Run this work after all earlier work of its queue.
     Run(Work),
     /// Write a line to the operator's log.
-    Log(Level, String),
+    Log(Level, Box<Decided>),
     /// The engine has stopped and has no work in flight. Dropping it notifies its handles.
     Stop,
 }

@@ -15,6 +15,7 @@ use super::{
     host::{Claim, Host},
     network::frame::Seat,
 };
+use crate::engine::Decision;
 use crate::{
     Error, Result,
     request::{
@@ -120,8 +121,14 @@ impl Join {
                 let applicant = Applicant::new(self.port.clone(), base, host);
                 self.attempt = Some(with_pause(self.port.clone(), applicant.request()));
             }
-            Outcome::Added(disk) => host.on_added(disk),
-            Outcome::Promoted => host.on_joined(),
+            Outcome::Added(disk) => {
+                host.decide(Decision::JoinedAsLearner);
+                host.on_added(disk);
+            }
+            Outcome::Promoted => {
+                host.decide(Decision::JoinedAsVoter);
+                host.on_joined();
+            }
             Outcome::Postponed => {}
             Outcome::IdInUse => {
                 host.on_id_in_use();

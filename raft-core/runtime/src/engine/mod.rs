@@ -11,7 +11,7 @@
 
 mod catalogue;
 mod client;
-mod defence;
+mod decision;
 mod event;
 mod group;
 mod host;
@@ -50,10 +50,10 @@ pub(crate) use self::{
 };
 pub(crate) use self::{client::NewChannel, host::NewReplica, runtime::RuntimeRequest};
 pub use self::{
-    defence::Defence,
+    decision::{Decided, Decision, SeatStep},
     event::{Action, Completion, ConnectionId, Event, Level, Queue, Work},
     metrics::{Metric, MetricKind, Sample},
-    network::frame::handshake,
+    network::{FailureKind, frame::handshake},
     settings::{Entropy, GroupObservers, Observer, ServerSettings, Settings},
 };
 #[cfg(feature = "io")]
@@ -138,7 +138,7 @@ impl Engine {
         let mut host =
             Host::start(&settings, server, storage, machine, queues, &mut random, entropy.unix_ms)?;
         if let Some(warning) = warning {
-            host.log(Level::Warn, warning);
+            host.decide(Decision::EntryLimitIgnored { warning });
         }
 
         let (mut engine, link) = Self::new(&settings, own, loopback, random);
@@ -210,9 +210,9 @@ impl Engine {
         self.host.as_ref()?.why_not_ready(now)
     }
 
-    /// Returns one of the defences that have acted since they were last returned.
-    pub fn take_defence(&mut self) -> Option<Defence> {
-        self.host.as_mut()?.take_defence()
+    /// Returns the next decision, if [`Settings::keeps_decisions`] is set.
+    pub fn take_decision(&mut self) -> Option<Decided> {
+        self.client.take_decision().or_else(|| self.host.as_mut()?.take_decision())
     }
 
     /// Sets when the server's certificate expires, in seconds since 1970, for its metrics.
@@ -267,7 +267,7 @@ impl Engine {
             }
             Event::NotAccepted { from, error } => {
                 if let Some(host) = &mut self.host {
-                    host.note_failure(&from, &Failure::of_io(Some(error)));
+                    host.note_failure(&from, &Failure::of_io(Some(error)), false);
                 }
             }
             Event::Connected { connection, identity } => {
@@ -460,8 +460,7 @@ impl Engine {
         if let Some(join) = &mut self.join
             && let Some(problem) = join.poll(|| Waker::from(Arc::clone(&self.doorbell)), host)
         {
-            host.note(Defence::JoinDelayed);
-            host.log(Level::Warn, problem);
+            host.decide(Decision::JoinDelayed { problem });
         }
         if let Some(start) = &mut self.catalogue_start {
             start.poll(host.lacks_catalogue(), || Waker::from(Arc::clone(&self.doorbell)));

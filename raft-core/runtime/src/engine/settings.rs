@@ -32,6 +32,9 @@ pub struct Settings {
     pub session_ttl: Duration,
     /// The maximum size of a frame. A command may have half of this size.
     pub frame_bytes_max: u32,
+    /// Whether the engine keeps its decisions, which the caller must then take after each poll with
+    /// [`Engine::take_decision`](super::Engine::take_decision).
+    pub keeps_decisions: bool,
 }
 
 impl Settings {
@@ -57,6 +60,7 @@ impl Default for Settings {
             call_timeout: Duration::from_secs(10),
             session_ttl: Duration::from_secs(30),
             frame_bytes_max: Self::FRAME_BYTES_DEFAULT,
+            keeps_decisions: false,
         }
     }
 }

@@ -196,7 +196,7 @@ impl Driver {
                         Some(server) if !work.is_quick() => server.workers.run(work),
                         _ => self.quick_work.push(work),
                     },
-                    Action::Log(level, line) => self.log(level, &line),
+                    Action::Log(level, decided) => self.log(level, &decided),
                     Action::Stop => return Some(Turn::Stop),
                 }
             }
@@ -239,7 +239,7 @@ impl Driver {
         Poll::Pending
     }
 
-    fn log(&self, level: Level, line: &str) {
+    fn log(&self, level: Level, line: &dyn std::fmt::Display) {
         let node = self.server.as_ref().map(|server| server.id.0);
         match level {
             Level::Error => tracing::error!(target: "raft_runtime", node, "{line}"),

@@ -284,7 +284,7 @@ impl<M: Format + Default> Cluster<M> {
                         Todo::Answer((), Frame::Operated(_, response)) => {
                             self.operated = Some(*response)
                         }
-                        Todo::Say(line) => self.lines.push(line),
+                        Todo::Say(remark) => self.lines.push(remark.to_string()),
                         _ => {}
                     }
                     None

@@ -20,8 +20,13 @@ macro_rules! defects {
                 match self { $(Self::$variant => Rule::$rule),+ }
             }
 
-            /// The words that start the message. They contain no numbers, because the fingerprint
-            /// of a failure is computed from them.
+            /// The name in traces and finding IDs.
+            #[doc(hidden)]
+            pub const fn name(self) -> &'static str {
+                match self { $(Self::$variant => stringify!($variant)),+ }
+            }
+
+            /// The words that start the message.
             #[doc(hidden)]
             pub const fn headline(self) -> &'static str {
                 match self { $(Self::$variant => $headline),+ }
@@ -123,6 +128,8 @@ defects! {
     RestartFails, SameAfterRestart, "restart would fail";
     NoCommitAfterHealing, Live, "no write committed after healing";
     OperationsPending, Live, "operations still pending after healing";
+    Stopped, Live, "stopped on an intact disk";
+    FinalReadsPending, Live, "final reads were not answered";
     NotConverged, Converges, "the healed nodes did not converge";
     WriteNotApplied, NothingLost, "acknowledged write not applied";
     WriteAppliedTwice, NothingLost, "write applied twice";
@@ -224,29 +231,7 @@ impl Defect {
         self.report(Some(node), details.within(|text| format!("{headline}: {text}")))
     }
 
-    fn report(self, node: Option<NodeId>, details: Details) -> Check {
+    pub(super) fn report(self, node: Option<NodeId>, details: Details) -> Check {
         Err(Broken::new(self.rule(), Some(self), node, details))
-    }
-
-    /// Whether `reason` is a message about this defect.
-    #[doc(hidden)]
-    pub fn describes(self, reason: &str) -> bool {
-        reason.starts_with(self.headline())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_message_identifies_exactly_one_defect() {
-        for defect in Defect::ALL {
-            let reason =
-                defect.at(NodeId(1), Details::quote("n1 is at index 7")).unwrap_err().reason;
-            let matching: Vec<_> =
-                Defect::ALL.iter().filter(|other| other.describes(&reason)).collect();
-            assert_eq!(matching, [defect]);
-        }
     }
 }

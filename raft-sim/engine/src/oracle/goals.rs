@@ -20,7 +20,7 @@ pub enum Overdue {
 impl Overdue {
     pub fn report(self) -> Checked {
         let (defect, problem) = match self {
-            Self::Majority(state) => (Defect::NoProgress, Details::quote(state)),
+            Self::Majority(state) => (Defect::NoProgress, state.about(&[])),
             Self::AppliedCommand(index) => {
                 (Defect::FalseStatus, format!("`applied` omitted index {index}").about(&[&index]))
             }
@@ -28,7 +28,7 @@ impl Overdue {
                 Defect::WatchBehind,
                 format!("a watch of {owner} still differs from a read").about(&[&watches]),
             ),
-            Self::Groups(state) => (Defect::GroupNeverRests, Details::quote(state)),
+            Self::Groups(state) => (Defect::GroupNeverRests, state.about(&[])),
             Self::Session(session) => {
                 (Defect::SessionNeverEnds, format!("{session} is still open").about(&[&session]))
             }

@@ -59,10 +59,10 @@ pub(crate) use self::{
     },
 };
 #[doc(hidden)]
-pub use self::{defect::Defect, safety::nothing_lost::NEVER_APPLIED, strictness::Strictness};
+pub use self::{defect::Defect, strictness::Strictness};
 pub(crate) use crate::subject::Key;
 #[doc(hidden)]
-pub use crate::subject::{About, Details, Op, Subject};
+pub use crate::subject::{About, Cause, Details, Op, Subject};
 #[cfg(feature = "runtime")]
 #[doc(hidden)]
 pub use crate::subject::{InGroup, Part};
@@ -96,6 +96,10 @@ pub struct Violation {
     pub node: Option<NodeId>,
     /// A sentence that describes the violation and the observed values.
     pub reason: String,
+    #[doc(hidden)]
+    pub defect: Option<Defect>,
+    #[doc(hidden)]
+    pub cause: Option<Cause>,
 }
 
 /// A violation that an oracle has found, before the event number and time are added.
@@ -106,7 +110,8 @@ pub struct Broken {
     defect: Option<Defect>,
     pub(crate) node: Option<NodeId>,
     pub reason: String,
-    pub(crate) subject: Option<Box<Subject>>,
+    pub(crate) subject: Box<Subject>,
+    cause: Option<Cause>,
 }
 
 impl Broken {
@@ -116,27 +121,33 @@ impl Broken {
         node: Option<NodeId>,
         details: Details,
     ) -> Box<Self> {
-        let Details { text, mut subject } = details;
-        if let Some(subject) = &mut subject {
-            subject.topics.extend(rule.topics());
-            if let Some(defect) = defect {
-                subject.topics.extend(defect.topics());
-            }
+        let Details { text, mut subject, cause } = details;
+        subject.topics.extend(rule.topics());
+        subject.topics.extend(defect.map_or(&[][..], Defect::topics));
+        if subject.nodes.is_empty() {
+            subject.nodes.extend(node.map(|node| node.0));
         }
-        Box::new(Self { rule, defect, node, reason: text, subject })
+        Box::new(Self { rule, defect, node, reason: text, subject, cause })
     }
 
     /// Returns the public form of this violation, which was found in `event` at time `at`.
-    pub(crate) fn violation(&self, event: u64, at: Ns) -> Violation {
-        Violation { rule: self.rule, event, at, node: self.node, reason: self.reason.clone() }
+    pub fn violation(&self, event: u64, at: Ns) -> Violation {
+        let Self { rule, defect, node, .. } = *self;
+        Violation {
+            rule,
+            event,
+            at,
+            node,
+            reason: self.reason.clone(),
+            defect,
+            cause: self.cause.clone(),
+        }
     }
 
     /// States that the violation occurred in the named group `name`.
     #[cfg(feature = "runtime")]
     pub fn in_group(mut self: Box<Self>, name: &str) -> Box<Self> {
-        if let Some(subject) = &mut self.subject {
-            InGroup(name).add_to(subject);
-        }
+        InGroup(name).add_to(&mut self.subject);
         self
     }
 
@@ -154,8 +165,15 @@ pub type Check = Result<(), Box<Broken>>;
 #[doc(hidden)]
 pub type Checked = (Defect, Check);
 
-/// Returns a violation of `rule` at `node`.
+/// Returns a violation of `rule` at `node`. `name` tells this check from the others of the rule, unless
+/// `details` state a cause.
 #[cold]
-pub(crate) fn broken(rule: Rule, node: impl Into<Option<NodeId>>, details: Details) -> Check {
+pub(crate) fn broken(
+    rule: Rule,
+    name: &'static str,
+    node: impl Into<Option<NodeId>>,
+    mut details: Details,
+) -> Check {
+    details.cause.get_or_insert(Cause::Named(name));
     Err(Broken::new(rule, None, node.into(), details))
 }

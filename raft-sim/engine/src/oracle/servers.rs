@@ -8,7 +8,7 @@ use raft_core::{
 };
 
 use super::{About, Checked, Defect, Details};
-use crate::explain::evidence::Topic;
+use crate::evidence::Topic;
 
 /// The number of files that a data directory may have in addition to one for each entry in its log.
 const FILES_MAX: u64 = 16;
@@ -17,8 +17,8 @@ const FILES_MAX: u64 = 16;
 const SNAPSHOTS_MAX: usize = 6;
 
 /// Checks the start of `node`, which has lost the durable writes that `loss` describes, if any.
-pub fn check_start(node: NodeId, loss: Option<String>) -> Checked {
-    Defect::DurableWriteLost.check(node, loss.map(Details::quote))
+pub fn check_start(node: NodeId, loss: Option<Details>) -> Checked {
+    Defect::DurableWriteLost.check(node, loss)
 }
 
 /// Checks that `leader` did not know of the entries that `follower` has lost in a rollback, because the
@@ -72,8 +72,12 @@ pub fn check_impostor(node: NodeId, input: Option<&Input>) -> Checked {
 }
 
 /// Checks a `claim` of `node` that its files are corrupt.
-pub fn check_corruption(node: NodeId, is_damaged: bool, claim: impl FnOnce() -> String) -> Checked {
-    Defect::FalseCorruption.check(node, (!is_damaged).then(claim).map(Details::quote))
+pub fn check_corruption(
+    node: NodeId,
+    is_damaged: bool,
+    claim: impl FnOnce() -> Details,
+) -> Checked {
+    Defect::FalseCorruption.check(node, (!is_damaged).then(claim))
 }
 
 /// Checks that the others have committed an entry before `node` has set its files aside. `noticed_at` is

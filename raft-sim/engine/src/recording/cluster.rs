@@ -20,6 +20,8 @@ use super::{
     files::{NodeRecording, find},
     node::{NextStep, RecordedNode},
 };
+use crate::evidence::Evidence;
+use crate::oracle::About;
 use crate::{
     error::CliError,
     oracle::{Observation, OracleLevel, OracleSetup, Oracles, Rule, RuleSet},
@@ -283,14 +285,14 @@ impl Cluster {
         self.advance_time(ended);
         self.watch.begin(FAULT_EVENT_CODE, "fault", node.0);
         self.watch.field("fault", || raft_json::to_value(&fault).unwrap_or_default());
-        self.watch.note(|| format!("{node} is down; 0 writes lost"));
+        self.watch.note(|| Evidence::Down { n: node.0, has_lost_writes: false });
         self.kills.push(TimedFault { id: self.kills.len() as u64, at_ns: self.watch.now, fault });
 
         // Losing state that was reported as durable is a violation, because other nodes may rely on
         // it.
         if let Some(loss) = describe_loss(&self.nodes[n].replica.disk, &found) {
             let reason = format!("{node} {loss}");
-            self.watch.note(|| reason.clone());
+            self.watch.note(|| reason.clone().about(&[&node]));
             let rule = Rule::PersistBeforeSend;
             self.watch.see(Observation::Judged { rule, node: Some(node), broken: Some(&reason) });
         }

@@ -20,6 +20,7 @@ pub mod keep;
 mod kinds;
 pub(crate) mod migrate;
 mod operation;
+mod phrase;
 pub mod plan;
 pub mod regions;
 mod renumber;

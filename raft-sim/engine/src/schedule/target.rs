@@ -26,7 +26,8 @@ impl Fault {
     }
 
     /// Returns every node id that this fault names, except that of [`Fault::Unlike`].
-    pub(crate) fn nodes(&self) -> Vec<u64> {
+    #[doc(hidden)]
+    pub fn nodes(&self) -> Vec<u64> {
         self.clone().nodes_mut().into_iter().map(|node| *node).collect()
     }
 
@@ -83,7 +84,8 @@ impl Operation {
     }
 
     /// Returns every node id that this request names.
-    pub(crate) fn nodes(&self) -> Vec<u64> {
+    #[doc(hidden)]
+    pub fn nodes(&self) -> Vec<u64> {
         self.clone().nodes_mut().into_iter().map(|node| *node).collect()
     }
 

@@ -26,7 +26,7 @@ pub use self::{
     replica::{Disk, Replica},
 };
 use crate::{
-    explain::evidence::{Evidence, messages, steps},
+    evidence::{Evidence, messages, steps},
     oracle::{Observation, Published},
     process::{
         Changed, Claim, EntryId, MessageKind, MessageLabel, NodeView, PeerView,
@@ -239,9 +239,7 @@ impl Reporter {
                 self.normalize_ids(&mut write.ids);
 
                 let Write { sequence, hard, .. } = write;
-                let first = write.ids.first().map_or(0, |id| id.position.index.0);
-                let last = write.ids.last().map_or(0, |id| id.position.index.0);
-                watch.note(|| format!("persist #{sequence} {first} to {last} {hard:?}"));
+                watch.note(|| Evidence::persist(node, hard));
                 watch.see(Observation::PersistHanded {
                     node,
                     sequence,
@@ -255,14 +253,13 @@ impl Reporter {
             Output::Send(message) => {
                 let to = message.to;
                 let label = self.normalized_label(MessageLabel::from(&**message));
-                let MessageLabel { kind, first, last, .. } = label;
-                watch.note(|| format!("send {} {first} to {last} to {to}", kind.name()));
+                watch.note(|| Evidence::send(node, to, &label));
                 watch.see(Observation::Sent { node, to, label: &label });
             }
             Output::Apply(apply) => {
                 let first = apply.entries.first().unwrap_or_default();
                 let last = apply.last();
-                watch.note(|| format!("apply {first} to {last}"));
+                watch.note(|| Evidence::Apply { n: node.0, first: first.0, last: last.0 });
                 watch.see(Observation::ApplyHanded { node, first, last });
                 let ids =
                     apply.entries.iter().map(|at| self.normalized_id(id_of(at.position, at.entry)));
@@ -279,8 +276,7 @@ impl Reporter {
             Output::ReadEntries(read) => {
                 watch.see(Observation::ReadEntries { node, first: read.first, last: read.last });
             }
-            Output::CompactTo(index) => watch.note(|| format!("compact to {index}")),
-            Output::Halted(reason) => watch.note(|| format!("{node} halts: {reason}")),
+
             _ => {}
         }
     }

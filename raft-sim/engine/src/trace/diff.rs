@@ -9,7 +9,7 @@ use raft_json::Value;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{explain::evidence, outcome::Line, trace::record::Trace};
+use crate::{evidence, outcome::Line, trace::record::Trace};
 
 /// The first difference between two traces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -247,7 +247,11 @@ pub(crate) fn check_header(
     }
 
     match raw.get("version") {
-        Some(version) if version.as_u64() == Some(u64::from(known)) => Ok(()),
+        Some(version)
+            if version.as_u64().is_some_and(|found| (1..=known.into()).contains(&found)) =>
+        {
+            Ok(())
+        }
         Some(version) => Err(Problem::Version { found: version.to_string(), known }),
         None => Err(Problem::Version { found: "missing".to_owned(), known }),
     }

@@ -11,7 +11,8 @@ use raft_json::Value;
 use serde::Deserialize;
 
 pub use self::file_role::FileRole;
-use super::{note::Note, spelling};
+use super::spelling;
+use crate::evidence::{self, Evidence};
 use crate::{
     files,
     outcome::{Line, RunOutcome, Verdict},
@@ -179,8 +180,8 @@ fn leaderless_faults(trace: &[Line]) -> Vec<String> {
 /// Describes the triggered faults whose moment never occurred.
 fn idle_triggers(schedule: &Schedule, trace: &[Line]) -> Vec<String> {
     let mut struck_moments = Vec::new();
-    for note in trace.iter().flat_map(Note::all_in) {
-        if let Note::Strike { moment, .. } = note {
+    for fact in trace.iter().flat_map(|line| evidence::of_kind(&line.rest, "strike")) {
+        if let Evidence::Strike { moment, .. } = fact {
             struck_moments.push(moment);
         }
     }
@@ -188,8 +189,8 @@ fn idle_triggers(schedule: &Schedule, trace: &[Line]) -> Vec<String> {
     let mut idle = Vec::new();
     for (at, timed) in schedule.faults.iter().enumerate() {
         let Fault::AtMoment { moment, .. } = &timed.fault else { continue };
-        let name = format!("{moment:?}");
-        if let Some(position) = struck_moments.iter().position(|struck| *struck == name) {
+
+        if let Some(position) = struck_moments.iter().position(|struck| struck == moment) {
             // One strike accounts for only one fault.
             struck_moments.remove(position);
         } else {

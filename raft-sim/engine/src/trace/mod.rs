@@ -10,8 +10,7 @@ pub mod error;
 #[doc(hidden)]
 pub mod hand_written;
 mod layout;
-#[doc(hidden)]
-pub mod note;
+mod migrate;
 pub mod read;
 pub mod record;
 pub mod spelling;

@@ -59,6 +59,7 @@ pub fn read_trace(bytes: &[u8]) -> Result<Trace, ReadError> {
     let mut lines: Vec<Line> = Vec::new();
     let mut footer: Option<Footer> = None;
     let mut header_has_checksum = false;
+    let mut is_first_version = false;
     let mut position = start;
     for raw in bytes.split_inclusive(|b| *b == b'\n') {
         if footer.is_some() {
@@ -84,6 +85,7 @@ pub fn read_trace(bytes: &[u8]) -> Result<Trace, ReadError> {
             None => {
                 header = Some(read_header(text, position, bytes)?);
                 header_has_checksum = has_checksum;
+                is_first_version = json::<Value>(text, position)?["version"] == 1;
             }
             Some(_) if is_footer(text) => footer = Some(read_footer(text, position, &lines)?),
             Some(header) => lines.push(read_line(text, position, header.scope, lines.last())?),
@@ -99,7 +101,13 @@ pub fn read_trace(bytes: &[u8]) -> Result<Trace, ReadError> {
     }
 
     match (header, footer) {
-        (Some(header), Some(footer)) => Ok(Trace { header, lines, footer }),
+        (Some(header), Some(footer)) => {
+            let mut trace = Trace { header, lines, footer };
+            if is_first_version {
+                super::migrate::convert(&mut trace);
+            }
+            Ok(trace)
+        }
         _ => {
             let missing = match lines.last() {
                 Some(line) => format!("no footer after event {}", line.i),

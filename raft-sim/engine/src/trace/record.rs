@@ -13,8 +13,8 @@ pub use crate::{
     outcome::Line,
 };
 
-/// The trace format version that this crate writes and reads.
-pub const TRACE_VERSION: u32 = 1;
+/// The trace format version that this crate writes. It also reads the earlier ones.
+pub const TRACE_VERSION: u32 = 2;
 
 /// Whether a trace covers a whole cluster or a single node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,7 +65,7 @@ pub struct Footer {
     pub verdict: String,
     /// The details of any verdict other than `clean`.
     ///
-    /// - For a violation, an object with `oracle`, `rule`, `event`, `at`, `node` and `reason`.
+    /// - For a violation, an object with `oracle`, `rule`, `event`, `at`, `node`, `reason` and `defect`.
     /// - For a panic, an object with `message`, `event`, `at` and `node`.
     /// - Otherwise, a one-sentence string.
     #[serde(default, skip_serializing_if = "Option::is_none")]

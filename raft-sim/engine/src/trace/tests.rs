@@ -205,9 +205,9 @@ fn a_file_that_is_no_trace_is_rejected() {
 #[test]
 fn a_newer_format_version_is_rejected() {
     let text = write_trace(&cluster(2));
-    let newer = text.replacen("\"version\":1", "\"version\":2", 1);
+    let newer = text.replacen("\"version\":2", "\"version\":3", 1);
     assert!(
-        read_error(newer.as_bytes()).contains("format version 2, but this release reads version 1")
+        read_error(newer.as_bytes()).contains("format version 3, but this release reads version 2")
     );
 }
 

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::{
     digest::{Digest, hex},
-    oracle::{OracleLevel, Rule, coverage::Point},
+    oracle::{Defect, OracleLevel, Rule, coverage::Point},
     outcome::{LinHow, Line, RunOptions, RunOutcome, RunStats, Verdict},
     schedule::{Schedule, plan::AxisId},
     system::System,
@@ -169,6 +169,7 @@ fn verdict(verdict: &Verdict) -> (&'static str, Option<Value>) {
                 "at": violation.at,
                 "node": violation.node.map(|node| node.0),
                 "reason": violation.reason,
+                "defect": violation.defect.map(Defect::name),
             })),
         ),
         Verdict::Panic { message, node, event, at } => {

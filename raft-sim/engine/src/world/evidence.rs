@@ -11,9 +11,9 @@ use super::{
     observe::Watch,
 };
 use crate::{
-    explain::evidence::{
-        self, Deviations, Evidence, Inherited, Message, Obstacle, Obstacles, Topic, internals,
-        messages,
+    evidence::{
+        self, Deviations, Evidence, Inherited, Meaning, Message, NodeOutput, Obstacle, Obstacles,
+        internals, messages,
         status::{self, Fields},
         steps,
     },
@@ -41,10 +41,7 @@ pub struct Recorder {
     facts: Vec<u8>,
     /// The time of the latest fact or event.
     time: Ns,
-    /// The node whose outputs the latest notes describe.
-    actor: u64,
-    /// The number of notes that the current line has so far.
-    notes: usize,
+
     reported: BTreeMap<(NodeId, Group), Fields>,
     obstacles: Option<Obstacles>,
     inherited: Inherited,
@@ -53,26 +50,16 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// Notes that an event at `node` starts at `now`.
-    pub(super) const fn begin(&mut self, now: Ns, node: u64) {
+    /// Notes that an event starts at `now`.
+    pub(super) const fn begin(&mut self, now: Ns) {
         self.time = now;
-        self.actor = node;
     }
 
-    /// Notes that the time is `now`, after the current line has got `notes` notes.
-    pub(super) fn advance(&mut self, now: Ns, notes: usize) {
-        self.notes = notes;
+    /// Notes that the time is `now`.
+    pub(super) fn advance(&mut self, now: Ns) {
         if self.time != now {
             self.time = now;
-            self.add(&Evidence::Time { t: now, notes });
-        }
-    }
-
-    /// Notes that the next outputs are those of `node`, which need not be the node of the event.
-    fn act(&mut self, node: NodeId) {
-        if self.actor != node.0 {
-            self.actor = node.0;
-            self.add(&Evidence::Actor { n: node.0, notes: self.notes });
+            self.add(&Evidence::Time { t: now });
         }
     }
 
@@ -141,20 +128,14 @@ impl Recorder {
         }
     }
 
-    /// Records the fields that differ from the last report. A removed field gets an empty value.
+    /// Records the fields that differ from the last report. A removed field gets its usual value.
     fn report(&mut self, node: NodeId, group: Group, current: Fields) {
         let previous = self.reported.entry((node, group)).or_default();
-        let mut fields = BTreeMap::new();
-        for name in previous.0.keys() {
-            if !current.0.contains_key(name) {
-                fields.insert(name.clone(), String::new());
-            }
-        }
-        for (name, value) in &current.0 {
-            if previous.0.get(name) != Some(value) {
-                fields.insert(name.clone(), value.clone());
-            }
-        }
+        let gone = previous.0.keys().filter(|field| !current.0.contains_key(field));
+        let mut fields: Vec<_> = gone.map(|field| (*field, Meaning::Usual)).collect();
+        let changed =
+            current.0.iter().filter(|(field, value)| previous.0.get(field) != Some(value));
+        fields.extend(changed.map(|(field, value)| (*field, value.clone())));
         *previous = current;
 
         if !fields.is_empty() {
@@ -280,7 +261,7 @@ impl Watch {
         self.record_evidence(|| steps::of_effect(node.0, effect));
 
         let Some(recorder) = self.recorder() else { return };
-        recorder.act(node);
+
         if let Effect::Persist { entries, .. } = effect {
             recorder.has_sessions = has_sessions;
             entries.iter().for_each(|entry| recorder.entry(node, entry));
@@ -302,8 +283,7 @@ pub(super) fn describe(message: &AnyMessage, id: u64) -> Message {
 }
 
 fn rejection(node: NodeId, why: &str) -> Evidence {
-    let text = format!("{} ({why})", steps::REJECTS);
-    Evidence::Output { n: node.0, topic: Topic::Membership, text }
+    Evidence::Output { n: node.0, output: NodeOutput::Rejected { why: why.to_owned() } }
 }
 
 /// Adds the private fields of the running `raft-core` nodes to the `last` line of the trace.

@@ -145,7 +145,7 @@ impl World<'_> {
         let check = match (rule, problem) {
             (_, None) => Ok(()),
             (LayerRule::Works, Some(details)) => Defect::StateMachineStopped.at(node, details),
-            (_, Some(details)) => broken(checked, node, details),
+            (_, Some(details)) => broken(checked, "layer", node, details),
         };
         self.watch.record(checked, check);
     }

@@ -17,7 +17,7 @@ use views::{digest_changes, view_value};
 use super::evidence::Recorder;
 use crate::{
     digest::{Digest, hex},
-    explain::evidence::{self, Evidence, Obstacles},
+    evidence::{self, Evidence, Obstacles},
     oracle::{Broken, Check, Observation, Oracles, Rule, Violation, coverage::Point},
     outcome::{Line, Verdict},
     process::{Changed, NodeView},
@@ -63,7 +63,7 @@ pub struct Watch {
     /// subject that the trace needs, and remains after the verdict has taken `violation`.
     pub broken: Option<Box<Broken>>,
     trace: bool,
-    notes: Vec<Value>,
+
     recorder: Option<Box<Recorder>>,
     /// Whether the previous event still has to be added to the checkpoints and the trace.
     needs_flush: bool,
@@ -91,7 +91,7 @@ impl Watch {
             violation: None,
             broken: None,
             trace,
-            notes: Vec::new(),
+
             recorder: trace.then(Box::default),
             needs_flush: false,
         }
@@ -112,7 +112,7 @@ impl Watch {
         self.digest.word(self.now);
 
         if let Some(recorder) = &mut self.recorder {
-            recorder.begin(self.now, node);
+            recorder.begin(self.now);
             self.place.lines().current = Some(Line {
                 i: self.events,
                 t: self.now,
@@ -147,10 +147,7 @@ impl Watch {
             let mut lines = self.place.lines();
             if let Some(mut line) = lines.current.take() {
                 line.d = hex(self.digest.value());
-                if !self.notes.is_empty() {
-                    let notes = core::mem::take(&mut self.notes);
-                    line.rest.insert("out".to_owned(), Value::Array(notes));
-                }
+
                 if let Some(facts) = self.recorder.as_mut().and_then(|recorder| recorder.take()) {
                     line.rest.insert(evidence::FIELD.to_owned(), facts);
                 }
@@ -169,19 +166,17 @@ impl Watch {
         }
     }
 
-    /// Adds a note on a consequence of the current event to the trace. `text` is called only if
-    /// tracing is enabled.
-    pub fn note(&mut self, text: impl FnOnce() -> String) {
-        if self.recorder().is_some() {
-            self.notes.push(Value::String(text()));
-        }
+    /// Records a consequence of the current event. `fact` is called only if the run is traced.
+    #[inline]
+    pub fn note<F: Into<Evidence>>(&mut self, fact: impl FnOnce() -> F) {
+        self.record_evidence(|| [fact().into()]);
     }
 
     /// Returns the recorder of evidence, set to the current time, if the run records a trace.
     #[inline]
     pub fn recorder(&mut self) -> Option<&mut Recorder> {
         let recorder = self.recorder.as_deref_mut()?;
-        recorder.advance(self.now, self.notes.len());
+        recorder.advance(self.now);
         Some(recorder)
     }
 
@@ -201,8 +196,7 @@ impl Watch {
         let Some(node) = stopped else { return lines };
 
         let mut rest = Map::new();
-        let note = Value::String(format!("{node} is down; 0 writes lost"));
-        rest.insert("out".to_owned(), Value::Array(vec![note]));
+        self.note(|| Evidence::Down { n: node.0, has_lost_writes: false });
         if let Some(facts) = self.recorder.as_mut().and_then(|recorder| recorder.take()) {
             rest.insert(evidence::FIELD.to_owned(), facts);
         }
@@ -337,7 +331,7 @@ impl Watch {
             evidence::append(&mut last.rest, &Evidence::End { t: self.now });
         }
 
-        let subject = self.broken.as_ref().and_then(|broken| broken.subject.as_ref());
+        let subject = self.broken.as_ref().map(|broken| &broken.subject);
         if let Some((last, subject)) = trace.last_mut().zip(subject) {
             evidence::append(&mut last.rest, &Evidence::Violation(subject.clone()));
         }

@@ -9,6 +9,7 @@ use raft_core::Role;
 pub(crate) use state::{Phases, Stage};
 
 use super::{Event, World, excuses::HealedCluster, node::host::Host, queue::Class};
+use crate::evidence::Evidence;
 use crate::{
     oracle::Observation,
     process::Input,
@@ -116,19 +117,22 @@ impl World<'_> {
     /// Describes why the current phase has not reached its goal: a summary followed by the state of
     /// each node.
     fn describe_stall(&self) -> String {
-        let mut text = format!("{}: ", self.diagnose().text());
+        let mut text = format!("{}; ", self.diagnose().text());
         for host in self.hosts.healed() {
             let view = &host.view;
             let down = if host.process.is_some() { "" } else { " (down)" };
+            let members = match view.members.as_slice() {
+                [] => String::new(),
+                all => format!(", data members {}", crate::evidence::nodes(all)),
+            };
             text.push_str(&format!(
-                "{}{down}: {} in term {}, log to {}, commit {}, applied {}, data members {:?}; ",
+                "{}{down}: {} in term {}, log to {}, commit {}, applied {}{members}; ",
                 host.id,
                 view.role,
                 view.term,
                 view.last,
                 view.commit,
-                host.machine.applied(),
-                view.members.iter().map(|node| node.0).collect::<Vec<_>>()
+                host.machine.applied()
             ));
         }
 
@@ -187,7 +191,9 @@ impl World<'_> {
         let phase = self.phases.stage().phase();
 
         self.watch.digest.word(PHASE_END_TAG | self.phases.stage() as u64);
-        self.watch.note(|| format!("{phase:?} ends; goal reached: {reached}"));
+        if phase == Phase::Chaos {
+            self.watch.note(|| Evidence::Healing {});
+        }
         self.watch.see(Observation::PhaseEnded { phase, reached, recoverable, missing: &missing });
 
         if !reached {

@@ -14,7 +14,7 @@ use self::event::Event;
 use super::{
     changes,
     clients::Clients,
-    cluster::{self, Cluster, NodeNow},
+    cluster::{Cluster, NodeNow},
     facts,
     flaws::{Flaw, Step},
     knowledge::{Knowledge, Moment},
@@ -24,9 +24,9 @@ use super::{
 };
 use crate::{
     explain::evidence::{self, Evidence, Field, Message, Topic},
+    oracle::Subject,
     outcome::Line,
-    schedule::{ClientOp, Schedule},
-    trace::note::{self, Note},
+    schedule::{ClientOp, Fault, Schedule},
     units::Ns,
 };
 
@@ -44,7 +44,7 @@ pub(super) enum Kind {
     Stop,
     /// A node stops with state that is not durable.
     Loss,
-    /// A fault begins or ends, an operator acts, or a note has no kind of its own.
+    /// A fault begins or ends, an operator acts, or a remark has no kind of its own.
     Fault,
     /// A script describes its next steps.
     Caption,
@@ -92,7 +92,7 @@ pub(super) enum Kind {
     State,
     /// A counter or index of a node changes.
     Bookkeeping,
-    /// A server writes a line to its log.
+    /// A server or client of the runtime reports a decision.
     Log,
 }
 
@@ -121,11 +121,15 @@ pub(super) struct Action {
     pub(super) operation: Option<u64>,
     /// The description, which follows the node's name in a sentence.
     pub(super) text: String,
+    /// The description that replaces `text` if later events show that a loss was only apparent.
+    pub(super) hindsight: Option<String>,
+    /// The further nodes, entries, operations, sessions and keys that the action names, and its group.
+    pub(super) about: Subject,
 }
 
 impl Action {
     /// Creates an action that has no event and no node yet.
-    pub(super) const fn new(kind: Kind, topic: Topic, text: String) -> Self {
+    pub(super) fn new(kind: Kind, topic: Topic, text: String) -> Self {
         Self {
             position: 0,
             at: 0,
@@ -140,6 +144,8 @@ impl Action {
             term: 0,
             operation: None,
             text,
+            hindsight: None,
+            about: Subject::default(),
         }
     }
 
@@ -170,8 +176,8 @@ impl Action {
     }
 
     /// Returns whether the action describes a request from the operator's side.
-    fn is_operator_request(&self) -> bool {
-        self.kind == Kind::Fault && self.text.starts_with(words::OPERATOR_ASKS)
+    const fn is_operator_request(&self) -> bool {
+        matches!(self.tag, Tag::Plan { is_request: true } | Tag::Upkeep)
     }
 
     /// Returns the text without its numbers, which repetitions of the action share.
@@ -372,7 +378,7 @@ impl<'a> Narrator<'a> {
     }
 
     /// Returns the last index passed to the state machine of node `n`. A restart or a snapshot
-    /// changes that index without an apply note in the trace.
+    /// changes that index without an apply in the trace.
     fn last_passed(&self, n: u64, before: &NodeNow, now: &NodeNow, outputs: &[Action]) -> u64 {
         let own_outputs = outputs.iter().filter(|action| action.node == n);
         let installed = own_outputs.filter_map(|action| action.tag.installed_index()).max();
@@ -387,25 +393,16 @@ impl<'a> Narrator<'a> {
             self.writes.remove(&line.n);
         }
 
-        for (number, (n, text)) in cluster::notes_by_actor(line, facts).enumerate() {
-            let times = facts.iter().filter_map(|(_, fact)| match fact {
-                Evidence::Time { t, notes } if *notes <= number => Some(*t),
-                _ => None,
-            });
-            let at = times.max().unwrap_or(line.t);
-            self.known.is_rewritten |= note::rewrites_history(text);
-
-            let action = match Note::of(text) {
-                Note::Persist { .. } => {
+        for &(at, ref fact) in facts {
+            let action = match *fact {
+                Evidence::Persist { n, .. } => {
                     self.writes.entry(n).or_default().push_back(line.t);
                     None
                 }
-                Note::Apply { first, last } => self.record_apply(n, first, last),
-                _ => notes::describe(text, line.n, &mut self.clients, self.schedule),
+                Evidence::Apply { n, first, last } => self.record_apply(n, first, last),
+                _ => notes::describe(fact, &mut self.clients),
             };
-            if let Some(action) = action {
-                actions.push(Action { at, ..action });
-            }
+            actions.extend(action.map(|action| Action { at, ..action }));
         }
     }
 
@@ -451,7 +448,13 @@ impl<'a> Narrator<'a> {
             Event::Boot => Action { node: line.n, ..self.boot(line.n) },
             Event::Fault => {
                 let text = words::fault(line.rest.get("fault").unwrap_or(&Value::Null));
-                Action::new(Kind::Fault, Topic::Lifecycle, text)
+                let fault = super::obstacles::fault_in(line);
+                let tag = Tag::Plan { is_request: matches!(fault, Some(Fault::Operate { .. })) };
+                let about = Subject {
+                    nodes: fault.map(|fault| fault.nodes()).unwrap_or_default(),
+                    ..Subject::default()
+                };
+                Action { tag, about, ..Action::new(Kind::Fault, Topic::Lifecycle, text) }
             }
             Event::KillAgain => by_node(Kind::Fault, Topic::Lifecycle, "is killed again"),
             Event::Script => return script(line),
@@ -599,10 +602,19 @@ fn script(line: &Line) -> Vec<Action> {
 
 /// Returns the evidence of `line`, each fact with its time.
 pub(super) fn timed(line: &Line) -> Vec<(Ns, Evidence)> {
+    with_times(line, evidence::of(&line.rest))
+}
+
+/// Returns the facts of these `kinds` like [`timed`], without parsing the others.
+pub(super) fn timed_of(line: &Line, kinds: &[&str]) -> Vec<(Ns, Evidence)> {
+    with_times(line, evidence::of_kinds(&line.rest, |kind| kind == "time" || kinds.contains(&kind)))
+}
+
+fn with_times(line: &Line, all: impl Iterator<Item = Evidence>) -> Vec<(Ns, Evidence)> {
     let mut now = line.t;
     let mut facts = Vec::new();
-    for fact in evidence::of(&line.rest) {
-        if let Evidence::Time { t, .. } = fact {
+    for fact in all {
+        if let Evidence::Time { t } = fact {
             now = t;
         }
         facts.push((now, fact));

@@ -116,9 +116,12 @@ fn log(step: &Step<'_>, is_snapshot: bool) -> Vec<Action> {
 
     if shared < new {
         let entries = logs::describe(&now.log, shared + 1, new);
-        let (topic, contents) = contents(step, shared + 1, new);
+        let (topic, contents, sessions) = contents(step, shared + 1, new);
         let action = if now.role == "Leader" {
-            Action::new(Kind::Write, topic, format!("appends {entries} to its log{contents}"))
+            let mut action =
+                Action::new(Kind::Write, topic, format!("appends {entries} to its log{contents}"));
+            action.about.sessions.extend(sessions);
+            action
         } else if is_snapshot {
             let text = format!("replaces its log with a snapshot up to entry {new}");
             Action::new(Kind::Store, Topic::Snapshot, text)
@@ -134,18 +137,24 @@ fn log(step: &Step<'_>, is_snapshot: bool) -> Vec<Action> {
 }
 
 /// Returns the topic of entries `first` to `last` and a clause that describes the first few of them
-/// that are more than plain commands.
-fn contents(step: &Step<'_>, first: u64, last: u64) -> (Topic, String) {
+/// that are more than plain commands, with their sessions.
+fn contents(step: &Step<'_>, first: u64, last: u64) -> (Topic, String, Vec<u64>) {
     let known = step.known.entries.range((first, 0)..=(last, u64::MAX));
     let own = known.filter(|((index, term), _)| logs::term_at(&step.now.log, *index) == *term);
 
     let mut topic = Topic::Replication;
     let mut clauses = Vec::new();
-    for ((index, _), (entry_topic, text)) in own.take(CONTENTS_MAX) {
+    let mut sessions = Vec::new();
+    for ((index, _), (entry_topic, text, session)) in own.take(CONTENTS_MAX) {
+        sessions.extend(session);
         topic = *entry_topic;
         clauses.push(if first == last { text.clone() } else { format!("entry {index} is {text}") });
     }
-    (topic, if clauses.is_empty() { String::new() } else { format!(" ({})", clauses.join("; ")) })
+    (
+        topic,
+        if clauses.is_empty() { String::new() } else { format!(" ({})", clauses.join("; ")) },
+        sessions,
+    )
 }
 
 /// Describes the changes of the durable index, the commit index and the applied index.

@@ -10,12 +10,11 @@ use super::{
     Detail,
     actions::{Action, Kind},
     focus::Focus,
-    mentions::nodes_in,
     stall::Stall,
     tag::Tag,
     unfinished::Unfinished,
 };
-use crate::explain::evidence::{Topic, steps::is_housekeeping};
+use crate::explain::evidence::Topic;
 
 /// A run with more faults than this is assumed not to be shrunk, so that most of its faults are
 /// irrelevant.
@@ -264,7 +263,7 @@ impl Criteria<'_> {
             _ if operation => 83,
             _ if focus.group.is_some() => either(action.kind == Kind::Client, 60, 74),
             Kind::Fault if few_faults => 76,
-            Kind::Fault => either(nodes_in(&action.text).iter().any(is_own), 60, 44),
+            Kind::Fault => either(action.about.nodes.iter().any(is_own), 60, 44),
             Kind::Heal => 70,
             Kind::Restart => either(node, 80, either(few_faults, 66, 40)),
             Kind::State if node && action.tag == Tag::RestoredState => 80,
@@ -291,7 +290,7 @@ impl Criteria<'_> {
             Kind::Input | Kind::Output if entry && topic && involved => 86,
             Kind::Output if action.tag == Tag::Execution => 20,
             // Taking a snapshot is routine, unlike sending or installing one.
-            Kind::Input | Kind::Output if !topic && is_housekeeping(&action.text) => {
+            Kind::Input | Kind::Output if !topic && action.tag == Tag::Housekeeping => {
                 either(node, 46, 10)
             }
             Kind::Send | Kind::Cause if self.is_leaderless() => 0,
@@ -302,6 +301,7 @@ impl Criteria<'_> {
                 either(involved && self.has_failed, either(between, 63, 54), 25)
             }
             Kind::State => either(between, 52, 12),
+            Kind::Log if action.tag == Tag::Housekeeping => 10,
             Kind::Log => either(involved && self.has_failed, 57, 15),
             Kind::Send | Kind::Cause if action.has_peer() && node && (topic || is_rare) => {
                 either(between, either(topic, 61, 53), 40)

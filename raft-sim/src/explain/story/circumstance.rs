@@ -11,10 +11,9 @@ use super::{
     Failure,
     actions::{Action, Kind, Narrator},
     groups, logs,
-    mentions::nodes_in,
 };
 use crate::{
-    oracle::{Defect, NEVER_APPLIED, Rule, Subject},
+    oracle::{Cause, Defect, Rule, Subject},
     outcome::Line,
 };
 
@@ -41,13 +40,13 @@ pub(crate) enum Circumstance {
 impl Circumstance {
     /// Returns the circumstance that would say something about the cause of `failure`.
     pub(crate) fn relevant_to(failure: &Failure) -> Option<Self> {
-        let is = |defect: Defect| defect.describes(&failure.reason);
-        let compares_nodes = || nodes_in(&failure.claim()).len() > 1;
+        let is = |defect: Defect| failure.defect == Some(defect);
+        let has = |cause: Cause| failure.cause == Some(cause);
 
         match failure.rule? {
-            Rule::NothingLost if failure.reason.contains(NEVER_APPLIED) => Some(Self::Overwritten),
+            Rule::NothingLost if has(Cause::NeverApplied) => Some(Self::Overwritten),
             Rule::ApplyOnceInOrder if is(Defect::ReplicasDiffer) => Some(Self::OtherEntry),
-            Rule::ApplyOnceInOrder if compares_nodes() => Some(Self::Restored),
+            Rule::ApplyOnceInOrder if has(Cause::StateDiffers) => Some(Self::Restored),
             Rule::ConfigurationSafety if is(Defect::ConfigurationNotStored) => {
                 Some(Self::Installed)
             }
@@ -145,9 +144,9 @@ fn has_uninformed_voter(narrator: &Narrator<'_>, leader: u64) -> bool {
 mod tests {
     use raft_json::{Map, json};
 
-    use super::{Circumstance, Failure, Rule};
+    use super::{Cause, Circumstance, Defect, Failure, Rule, Subject};
     use crate::{
-        explain::evidence::{self, Evidence, Topic},
+        explain::evidence::{self, Evidence, Field, Meaning, NodeOutput},
         outcome::Line,
     };
 
@@ -183,17 +182,33 @@ mod tests {
             trace
         }
 
-        fn boot_with_voters(self, n: u64, voters: &str) -> Self {
-            let fields = [("voters".to_owned(), voters.to_owned())].into();
+        fn boot_with_voters(self, n: u64, voters: &[u64]) -> Self {
+            let fields = vec![(Field::Voters, Meaning::Nodes(voters.to_vec()))];
             self.event(n, "boot", &[Evidence::Status { n, fields }])
         }
 
-        /// Returns whether the `expected` circumstance holds for a violation at the end.
-        fn holds(&self, expected: Circumstance, rule: Rule, reason: &str) -> bool {
+        /// Returns whether the `expected` circumstance holds for a violation at the end, which is about
+        /// these `nodes` and `entries`.
+        fn holds(&self, expected: Circumstance, nodes: &[u64], entries: &[u64]) -> bool {
+            let of = |defect: Defect| (defect.rule(), Some(defect), None);
+            let (rule, defect, cause) = match expected {
+                Circumstance::Overwritten => (Rule::NothingLost, None, Some(Cause::NeverApplied)),
+                Circumstance::Restored => (Rule::ApplyOnceInOrder, None, Some(Cause::StateDiffers)),
+                Circumstance::OtherEntry => of(Defect::ReplicasDiffer),
+                Circumstance::Installed => of(Defect::ConfigurationNotStored),
+                Circumstance::OpensTerm => of(Defect::LabelDecreased),
+                Circumstance::Unapplied => of(Defect::SnapshotNotTaken),
+                Circumstance::UninformedVoter => of(Defect::ChangeLosesQuorum),
+            };
             let event = self.0.len() as u64;
-            let failure = Failure { rule: Some(rule), event, reason: reason.to_owned() };
+            let failure = Failure { rule: Some(rule), defect, cause, event, reason: String::new() };
             assert_eq!(Circumstance::relevant_to(&failure), Some(expected));
-            expected.holds(&failure, &self.0)
+
+            let entries = entries.iter().copied().collect();
+            let subject = Subject { nodes: nodes.to_vec(), entries, ..Subject::default() };
+            let lines =
+                Self(self.0.clone()).event(0, "end", &[Evidence::Violation(subject.into())]).0;
+            expected.holds(&failure, &lines)
         }
     }
 
@@ -204,12 +219,7 @@ mod tests {
     #[test]
     fn a_lost_write_depends_on_whether_its_entry_was_overwritten() {
         let trace = started().step(1, "deliver", &[1, 1], 0).step(1, "deliver", &[1, 2], 0);
-        let at = |index: u64| {
-            let reason = format!(
-                "operation 7 was acknowledged at index {index}, but no node has applied it"
-            );
-            trace.holds(Circumstance::Overwritten, Rule::NothingLost, &reason)
-        };
+        let at = |index: u64| trace.holds(Circumstance::Overwritten, &[], &[index]);
 
         assert!(at(2));
         assert!(!at(1));
@@ -217,13 +227,8 @@ mod tests {
 
     #[test]
     fn different_steps_depend_on_whether_they_are_at_one_entry() {
-        let second_at = |index: u64| {
-            let reason = format!(
-                "state machines behave differently: from the same state, n1 applied the end of \
-                 session 3 at index 8, but n2 applied operation 7 at index {index}"
-            );
-            started().holds(Circumstance::OtherEntry, Rule::ApplyOnceInOrder, &reason)
-        };
+        let second_at =
+            |index: u64| started().holds(Circumstance::OtherEntry, &[1, 2], &[8, index]);
 
         assert!(second_at(17));
         assert!(!second_at(8));
@@ -238,8 +243,7 @@ mod tests {
                 .step(2, "apply-done", &log, 2)
                 .step(2, "boot", &log, applied)
                 .step(2, "apply-done", &log, 3);
-            let reason = "the state of n2 at 3 is another one than that of n1";
-            trace.holds(Circumstance::Restored, Rule::ApplyOnceInOrder, reason)
+            trace.holds(Circumstance::Restored, &[2, 1], &[3])
         };
 
         assert!(restarted_at(2));
@@ -248,12 +252,8 @@ mod tests {
 
     #[test]
     fn outdated_voters_depend_on_whether_a_snapshot_was_installed_since_the_start() {
-        let is_installed = |trace: &Trace| {
-            let reason = "voters differ from the log: n2 uses the voters n1, n2, n3";
-            trace.holds(Circumstance::Installed, Rule::ConfigurationSafety, reason)
-        };
-        let text = "tells its state machine to install the snapshot at index 2".to_owned();
-        let install = Evidence::Output { n: 2, topic: Topic::Snapshot, text };
+        let is_installed = |trace: &Trace| trace.holds(Circumstance::Installed, &[2], &[]);
+        let install = Evidence::Output { n: 2, output: NodeOutput::Install { index: 2 } };
 
         let installed = started().event(2, "deliver", &[install]);
         assert!(is_installed(&installed));
@@ -265,11 +265,7 @@ mod tests {
     #[test]
     fn a_lower_label_depends_on_whether_its_entry_opens_a_term() {
         let trace = started().step(1, "deliver", &[1, 2, 2], 0);
-        let at = |index: u64| {
-            let reason =
-                format!("label decreased: n1 applied entry {index} with label 0 after label 24");
-            trace.holds(Circumstance::OpensTerm, Rule::LabelsMonotone, &reason)
-        };
+        let at = |index: u64| trace.holds(Circumstance::OpensTerm, &[1], &[index]);
 
         assert!(at(2));
         assert!(!at(3));
@@ -279,8 +275,7 @@ mod tests {
     fn a_missing_snapshot_depends_on_whether_the_state_machine_lags() {
         let with_applied = |applied: u64| {
             let trace = started().step(1, "apply-done", &[1, 1], applied);
-            let reason = "requested snapshot not taken: n1 accepted a request for a snapshot";
-            trace.holds(Circumstance::Unapplied, Rule::RequestedSnapshotTaken, reason)
+            trace.holds(Circumstance::Unapplied, &[1], &[])
         };
 
         assert!(with_applied(1));
@@ -289,14 +284,12 @@ mod tests {
 
     #[test]
     fn a_lost_quorum_depends_on_whether_every_voter_knows_its_role() {
-        let known_to_n2 = |voters: &str| {
-            let trace =
-                Trace::default().boot_with_voters(1, "n1 and n2").boot_with_voters(2, voters);
-            let reason = "membership change loses the quorum: n1 agreed to take the vote from n3";
-            trace.holds(Circumstance::UninformedVoter, Rule::UnsafeChangeRejected, reason)
+        let known_to_n2 = |voters: &[u64]| {
+            let trace = Trace::default().boot_with_voters(1, &[1, 2]).boot_with_voters(2, voters);
+            trace.holds(Circumstance::UninformedVoter, &[1], &[])
         };
 
-        assert!(known_to_n2("n1"));
-        assert!(!known_to_n2("n1 and n2"));
+        assert!(known_to_n2(&[1]));
+        assert!(!known_to_n2(&[1, 2]));
     }
 }

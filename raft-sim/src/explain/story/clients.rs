@@ -93,11 +93,14 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// Returns a suffix such as ` by n2` that names the node that answers `op`, or an empty string
-    /// if that is unknown.
-    pub(super) fn served_by(&self, op: u64) -> String {
-        let acceptor = self.accepted.get(&op).copied().flatten();
-        acceptor.map(|n| format!(" by n{n}")).unwrap_or_default()
+    /// Returns the node that answers `op`, if that is known.
+    pub(super) fn served_by(&self, op: u64) -> Option<u64> {
+        self.accepted.get(&op).copied().flatten()
+    }
+
+    /// Returns the key on which `op` works, if the evidence states it.
+    pub(super) fn key(&self, op: u64) -> Option<u64> {
+        Some(self.calls.get(&op)?.call.key().into())
     }
 
     /// Records the call that `op` makes.

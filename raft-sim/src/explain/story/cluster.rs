@@ -7,14 +7,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raft_json::Value;
 
-use super::{
-    actions::NO_NODE,
-    logs::{self, Entries, ReceivedEntries},
-};
+use super::logs::{self, Entries, ReceivedEntries};
 use crate::{
     explain::evidence::{Evidence, Inherited},
     outcome::Line,
-    trace::note::{self, Note, TermAndVote},
     units::Ns,
 };
 
@@ -45,13 +41,13 @@ pub struct NodeNow {
     /// The durable term and vote.
     pub disk: (u64, u64),
     /// The writes in flight, oldest first, each with the term and vote that it persists, if any.
-    writes: VecDeque<Option<TermAndVote>>,
+    writes: VecDeque<Option<(u64, u64)>>,
 }
 
 impl NodeNow {
     /// Returns whether a write in flight persists a vote for `candidate` in `term`.
     pub(super) fn is_writing_vote(&self, term: u64, candidate: u64) -> bool {
-        self.writes.contains(&Some(TermAndVote { term, vote: Some(candidate) }))
+        self.writes.contains(&Some((term, candidate)))
     }
 }
 
@@ -143,7 +139,7 @@ impl Cluster {
         line: &Line,
         facts: &[(Ns, Evidence)],
     ) -> Option<Origin> {
-        self.has_evidence |= !facts.is_empty();
+        self.has_evidence |= facts.iter().any(|(_, fact)| !fact.is_basic());
 
         let mut origin = None;
         match line.ev.as_str() {
@@ -170,8 +166,8 @@ impl Cluster {
                 node.disk = (node.term, node.vote);
             }
         }
-        for (n, note) in notes_by_actor(line, facts) {
-            self.apply_note(position, line, n, note);
+        for (_, fact) in facts {
+            self.apply_effect(position, line, fact);
         }
         origin
     }
@@ -214,7 +210,7 @@ impl Cluster {
         if let Some(hard) = written
             && !self.has_evidence
         {
-            node.disk = (hard.term, hard.vote.unwrap_or(0));
+            node.disk = hard;
         }
     }
 
@@ -258,9 +254,11 @@ impl Cluster {
         }
     }
 
-    fn apply_note(&mut self, position: usize, line: &Line, n: u64, text: &str) {
-        match Note::of(text) {
-            Note::Send { kind, first, last, to } => {
+    /// Applies a `fact` that follows the change of its node's view.
+    fn apply_effect(&mut self, position: usize, line: &Line, fact: &Evidence) {
+        match *fact {
+            Evidence::Send { n, peer: to, ref kind, first, last } => {
+                let kind = kind.as_str();
                 let Some(own) = self.nodes.get(&n) else { return };
                 if kind == "vote-reply" && own.vote == to {
                     self.votes_sent.insert(Vote { voter: n, term: own.term, candidate: to });
@@ -277,17 +275,17 @@ impl Cluster {
                 let sent = SentMessage { line: position, at: line.t, arrived: false, entries };
                 self.sent.entry(key).or_default().push_back(sent);
             }
-            Note::Persist { hard } if n != NO_NODE => {
+            Evidence::Persist { n, hard } if n > 0 => {
                 self.nodes.entry(n).or_default().writes.push_back(hard);
             }
-            Note::Down { node: id, .. } => {
-                let node = self.nodes.entry(id).or_default();
+            Evidence::Down { n, .. } => {
+                let node = self.nodes.entry(n).or_default();
                 node.up = false;
                 "down".clone_into(&mut node.role);
             }
-            _ => {
+            Evidence::Wiped { n, .. } => {
                 // The next start of a wiped node is that of a new member, which remembers nothing.
-                if let Some(node) = note::wiped_node(text).and_then(|id| self.nodes.get_mut(&id)) {
+                if let Some(node) = self.nodes.get_mut(&n) {
                     *node = NodeNow {
                         boots: node.boots,
                         role: "down".to_owned(),
@@ -295,6 +293,7 @@ impl Cluster {
                     };
                 }
             }
+            _ => {}
         }
     }
 }
@@ -337,24 +336,4 @@ fn terms(log: &[u64]) -> String {
         first = last + 1;
     }
     if parts.is_empty() { "empty".to_owned() } else { parts.join(", ") }
-}
-
-/// Returns the textual effects that the trace records for an event.
-pub fn notes(line: &Line) -> impl Iterator<Item = &str> {
-    note::texts(line)
-}
-
-/// Returns each note of `line` with the node whose outputs were being executed. An operator or a
-/// fault can make a node act in an event that belongs to another node, or to none.
-pub(super) fn notes_by_actor<'a>(
-    line: &'a Line,
-    facts: &'a [(Ns, Evidence)],
-) -> impl Iterator<Item = (u64, &'a str)> {
-    notes(line).enumerate().map(|(number, note)| {
-        let actor = facts.iter().rev().find_map(|(_, fact)| match *fact {
-            Evidence::Actor { n, notes } if notes <= number => Some(n),
-            _ => None,
-        });
-        (actor.unwrap_or(line.n), note)
-    })
 }

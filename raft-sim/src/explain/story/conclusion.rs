@@ -5,12 +5,10 @@ use super::{
     Failure,
     actions::{Action, Narrator},
     answers,
-    facts::is_routine,
     flaws::describe_end,
     focus::Focus,
     history::History,
     ignored, internals, logs,
-    mentions::nodes_in,
     outage::{Period, leaders},
     rules,
     sentences::{add, add_part, with_subject},
@@ -19,7 +17,7 @@ use super::{
     words,
 };
 use crate::{
-    explain::evidence::{Topic, plain, status},
+    explain::evidence::{Field, Place, Topic, plain},
     oracle::Rule,
     system::HANGS,
 };
@@ -162,22 +160,20 @@ fn state(n: u64, focus: &Focus, is_stall: bool, narrator: &Narrator<'_>) -> Opti
         node.term, node.durable, node.commit, node.applied
     )];
 
-    let matters = |name: &str| {
-        let topic = status::topic(name);
-        let peer = nodes_in(name).first().copied();
+    let matters = |field: Field| {
+        let topic = field.topic();
         let is_topical = focus.topics.contains(&topic);
-        match peer {
+        match field.peer() {
             Some(peer) => focus.nodes.contains(&peer) || (is_stall && topic == Topic::Replication),
-            None if name.starts_with(status::OPTION) || name.starts_with("election") => is_topical,
-            None if name.starts_with(status::STORED) => {
-                is_topical || (!is_routine(name) && topic != Topic::Read)
+            None if field.place() == Place::Stored => {
+                is_topical || (!field.is_routine() && topic != Topic::Read)
             }
-            None if name == "incarnation" => focus.topics.contains(&Topic::Membership),
-            None => true,
+            None if field.place() == Place::Option => is_topical,
+            None => is_topical || !matches!(field, Field::ElectionTimeout | Field::Incarnation),
         }
     };
-
-    let fields = narrator.known.status(n).filter(|(name, _)| matters(name));
-    parts.extend(fields.map(|(name, value)| format!("{name}: {value}")));
+    let fields = narrator.known.status(n).filter(|(field, _)| matters(*field));
+    parts.extend(fields.map(|(field, value)| format!("{field}: {}", value.text)));
+    parts[1..].sort();
     Some(parts.join("; "))
 }

@@ -7,50 +7,15 @@ use super::{
     cluster::Cluster,
     flaws,
     knowledge::Knowledge,
-    logs,
-    mentions::nodes_in,
+    logs, steps,
     tag::Tag,
     words,
 };
 use crate::{
-    explain::evidence::{
-        Evidence, Field, Meaning, Message, Topic, plain, status, steps::RELEASES_READ,
-    },
+    explain::evidence::{Evidence, Field, Meaning, Message, NodeOutput, Place, Topic},
     schedule::Operation,
     units::Ns,
 };
-
-/// The start of the description of what a crash has lost.
-pub(super) const STOPS: &str = "stops before it has persisted";
-/// Replaces [`STOPS`] if some of the pending writes may have survived the crash.
-pub(super) const STOPS_UNCONFIRMED: &str = "stops before its disk has confirmed";
-/// The start of the clause on what a leader lacks when it releases a read. Finding IDs are derived
-/// from the rest of that clause.
-pub(super) const HAS_NOT: &str = "; it has not";
-
-/// Returns whether the part of a node's state called `name` changes in normal operation.
-pub(super) fn is_routine(name: &str) -> bool {
-    const STARTS: &[&str] = &[
-        "match index",
-        "next index",
-        "appends in",
-        "applied index",
-        "pending",
-        "votes",
-        "timer",
-        "writes in",
-        "entries being",
-        "known commit",
-        "log base",
-        "snapshot index",
-        "last label",
-        "configuration",
-        "stored disk watermark",
-        "stored known commit",
-        "stored index of the last",
-    ];
-    STARTS.iter().any(|start| name.starts_with(start))
-}
 
 /// Returns the topic of `message`.
 pub(super) fn topic_of(message: &Message) -> Topic {
@@ -116,43 +81,42 @@ impl ChangeGroup {
 pub(super) fn status_changes(
     known: &Knowledge,
     n: u64,
-    fields: &BTreeMap<String, String>,
+    fields: &[(Field, Meaning)],
     is_restart: bool,
 ) -> Vec<Action> {
     // A node that halts or restarts loses its timer and its vote, which needs no mention.
-    let lost_by_halt =
-        [Field::Lifecycle, Field::Timer, Field::RightToVote].map(|field| field.to_string());
-    let new_lifecycle = fields.get(&Field::Lifecycle.to_string()).map(|text| Meaning::parse(text));
-    let is_halt = known.meaning(n, Field::Lifecycle) == Meaning::Halted
-        || new_lifecycle == Some(Meaning::Halted);
+    let lost_by_halt = [Field::Lifecycle, Field::Timer, Field::RightToVote];
+    let is_halt = known.meaning(n, Field::Lifecycle).is_halted()
+        || fields.iter().any(|(_, new)| new.is_halted());
 
     let mut groups: BTreeMap<ChangeGroup, Vec<String>> = BTreeMap::new();
-    for (name, new) in fields.iter().filter(|(name, _)| !name.starts_with(status::OPTION)) {
-        let old = known.field_named(n, name);
-        let peer = nodes_in(name).first().copied().unwrap_or(NO_NODE);
+    for &(field, ref new) in fields.iter().filter(|(field, _)| field.place() != Place::Option) {
+        let old = known.meaning(n, field);
+        let name = field.name();
+
         // A leader starts and stops tracking its peers with every change of its role.
-        let is_tracked =
-            peer != NO_NODE && (old.is_empty() || new.is_empty()) && !name.contains("flight");
-        let is_number = old.parse::<u64>().is_ok() || new.parse::<u64>().is_ok();
-        let shown = name.strip_prefix(status::STORED).unwrap_or(name);
-        let text = match (old, new.as_str()) {
-            _ if is_tracked || old == new => continue,
-            _ if is_halt && lost_by_halt.contains(name) => continue,
-            ("", _) if is_number => format!("{shown}: 0 → {new}"),
-            (_, "") if is_number => format!("{shown}: {old} → 0"),
-            ("", _) => format!("{shown}: {new}"),
-            (_, "") => format!("{shown}: no longer {old}"),
-            _ => format!("{shown}: {old} → {new}"),
+        let is_tracked = field.peer().is_some()
+            && (old == Meaning::Usual || *new == Meaning::Usual)
+            && !matches!(field, Field::AppendsInFlight(_));
+        let text = match (&old, new) {
+            _ if is_tracked || old == *new => continue,
+            _ if is_halt && lost_by_halt.contains(&field) => continue,
+            (Meaning::Usual, Meaning::Number(_)) => format!("{name}: 0 → {new}"),
+            (Meaning::Number(_), Meaning::Usual) => format!("{name}: {old} → 0"),
+            (Meaning::Usual, _) => format!("{name}: {new}"),
+            (_, Meaning::Usual) => format!("{name}: no longer {old}"),
+            _ => format!("{name}: {old} → {new}"),
         };
 
         let group = ChangeGroup {
-            is_stored: shown != name,
-            is_routine: is_routine(name) && !(is_restart && name.contains("label")),
-            topic: if is_restart { Topic::Lifecycle } else { status::topic(name) },
-            peer: if is_restart { NO_NODE } else { peer },
+            is_stored: field.place() == Place::Stored,
+            is_routine: field.is_routine() && !(is_restart && field == Field::LastLabel),
+            topic: if is_restart { Topic::Lifecycle } else { field.topic() },
+            peer: field.peer().filter(|_| !is_restart).unwrap_or(NO_NODE),
         };
         groups.entry(group).or_default().push(text);
     }
+    groups.values_mut().for_each(|changes| changes.sort());
 
     groups.iter().map(|(group, changes)| group.describe(changes, is_restart)).collect()
 }
@@ -172,41 +136,39 @@ pub(super) fn other(
             (n, message_action(Kind::Send, *peer, message, text).flawed(flaw))
         }
         Evidence::Request { n, what } => {
-            let text = format!("is asked to {}", words::operation(what));
-            (n, Action::new(Kind::Request, topic_of_request(what), text))
+            let mut action = Action::new(
+                Kind::Request,
+                topic_of_request(what),
+                format!("is asked to {}", what.phrase()),
+            );
+            action.about.nodes = what.nodes();
+            (n, action)
         }
-        Evidence::Input { n, topic, text } => (n, Action::new(Kind::Input, *topic, text.clone())),
-        Evidence::Output { n, topic, text } => {
-            let basis = basis_of_read(*n, text, cluster, known, now).unwrap_or_default();
-            let main_clause = text.split('(').next().unwrap_or(text);
-            let peer = nodes_in(main_clause).first().copied().unwrap_or(NO_NODE);
-            let action = Action::new(Kind::Output, *topic, plain::json(text) + &basis);
-            (n, Action { peer, tag: Tag::of_output(text), ..action })
+        Evidence::Input { n, input } => (n, steps::input(input)),
+        Evidence::Output { n, output } => {
+            let mut action = steps::output(output);
+            if let NodeOutput::ReadReleased { .. } = output {
+                add_basis_of_read(&mut action, *n, cluster, known, now);
+            }
+            (n, action)
         }
         _ => return None,
     };
     Some(Action { node: *n, ..action })
 }
 
-/// If `text` describes the release of a read by a leader, returns a clause on what the leader knew,
-/// if that is notable.
-fn basis_of_read(
-    n: u64,
-    text: &str,
-    cluster: &Cluster,
-    known: &Knowledge,
-    now: Ns,
-) -> Option<String> {
-    let node = cluster.nodes.get(&n).filter(|node| node.role == "Leader")?;
-    if !text.starts_with(RELEASES_READ) {
-        return None;
-    }
+/// Adds to the `release` of a read what node `n` knew, if it leads and that is notable.
+fn add_basis_of_read(release: &mut Action, n: u64, cluster: &Cluster, known: &Knowledge, now: Ns) {
+    let Some(node) = cluster.nodes.get(&n).filter(|node| node.role == "Leader") else { return };
+    let silence = known.last_response.get(&n).map_or(0, |at| now.saturating_sub(*at));
 
     if logs::term_at(&node.log, node.commit) < node.term {
-        return Some(format!("{HAS_NOT} committed an entry of its own term"));
+        release.tag = Tag::EarlyRead;
+        release.text.push_str("; it has not committed an entry of its own term");
+    } else if silence > 0 {
+        release.text +=
+            &format!("; it last received an append response {} ago", words::time(silence));
     }
-    let silence = now.checked_sub(*known.last_response.get(&n)?).filter(|ns| *ns > 0)?;
-    Some(format!("; it last received an append response {} ago", words::time(silence)))
 }
 
 /// Describes what the crash of node `n` lost, if it lost anything that it had in memory.
@@ -230,9 +192,11 @@ pub(super) fn crash(n: u64, cluster: &Cluster, known: &Knowledge) -> Option<Acti
         return None;
     }
 
-    let text = format!("{STOPS} {}", words::listed(&lost));
+    let lost = words::listed(&lost);
+    let text = format!("stops before it has persisted {lost}");
+    let hindsight = Some(format!("stops before its disk has confirmed {lost}"));
     let action = Action::new(Kind::Loss, Topic::Disk, text).with_entries(kept + 1, last);
-    Some(Action { node: n, ..action })
+    Some(Action { node: n, hindsight, ..action })
 }
 
 fn topic_of_request(operation: &Operation) -> Topic {

@@ -4,16 +4,14 @@ use std::collections::BTreeSet;
 
 use super::{
     actions::{Action, Kind, Narrator},
-    facts::HAS_NOT,
     focus::Focus,
     groups,
-    mentions::subject_in,
     stall::{Excused, Stall},
-    words,
+    tag::Tag,
 };
 use crate::{
     explain::evidence::{self, Evidence, Overdue, Topic},
-    oracle::{Defect, Rule, Subject, Violation},
+    oracle::{self, Defect, Rule, Subject, Violation},
     outcome::Line,
     units::Ns,
 };
@@ -29,6 +27,10 @@ const FOUND_WHILE_WORKING: [Defect; 2] = [Defect::IdleWhileLagging, Defect::Idle
 pub struct Failure {
     /// The rule that was broken, or `None` if the system panicked or hung.
     pub rule: Option<Rule>,
+    /// The way in which the rule was broken, if it has several.
+    pub defect: Option<Defect>,
+    /// The detail that identifies the failure. A stored trace lacks it.
+    pub cause: Option<oracle::Cause>,
     /// The number of the event at which the failure was detected.
     pub event: u64,
     /// The failure message.
@@ -55,6 +57,8 @@ impl From<&Violation> for Failure {
     fn from(violation: &Violation) -> Self {
         Self {
             rule: Some(violation.rule),
+            defect: violation.defect,
+            cause: violation.cause.clone(),
             event: violation.event,
             reason: violation.reason.clone(),
         }
@@ -69,7 +73,7 @@ impl Failure {
             Evidence::Violation(subject) => Some(*subject),
             _ => None,
         });
-        let mut subject = stated.unwrap_or_else(|| subject_in(self));
+        let mut subject = stated.unwrap_or_default();
 
         // The message of a stall lists all groups, whichever of them is stuck.
         if self.is_stall()
@@ -96,12 +100,6 @@ impl Failure {
         self.is_stall() && Self::overdue(lines).is_some_and(|overdue| overdue.keeps_dead_connection)
     }
 
-    /// Returns the failure message without the list of the states of all nodes that may follow it.
-    pub(super) fn claim(&self) -> String {
-        let shown = words::evidence(&self.reason);
-        shown.lines().next().unwrap_or_default().to_owned()
-    }
-
     /// Returns whether the rule is checked long after the cause, so that the last event is
     /// unrelated to it.
     pub(super) fn is_found_late(&self) -> bool {
@@ -112,8 +110,7 @@ impl Failure {
 
     /// Returns whether the failure is a lack of progress.
     pub(crate) fn is_stall(&self) -> bool {
-        let has_stopped = self.reason.contains("stopped on an intact disk");
-        !has_stopped && self.rule.is_some_and(Rule::is_liveness)
+        self.defect != Some(Defect::Stopped) && self.rule.is_some_and(Rule::is_liveness)
     }
 
     /// Returns `lines` up to the failure.
@@ -159,21 +156,20 @@ impl Failure {
         if self.is_stall() {
             return Cause::Circumstances(self.stall_words(&narrator, &actions, lines));
         }
-        Cause::Circumstances(Vec::from_iter(self.omission_of_stale_read(&actions)))
+        Cause::Circumstances(Vec::from_iter(self.omission_of_stale_read(&actions, lines)))
     }
 
     /// Returns what the node had failed to do when it released a stale read, if this failure is one.
-    fn omission_of_stale_read(&self, actions: &[Action]) -> Option<String> {
+    fn omission_of_stale_read(&self, actions: &[Action], lines: &[Line]) -> Option<String> {
         if self.rule != Some(Rule::ReadFreshness) {
             return None;
         }
 
-        let focus = Focus::on(subject_in(self));
+        let focus = Focus::on(self.subject(lines));
         let release = actions
             .iter()
             .rfind(|action| action.topic == Topic::Read && focus.has_entry(action))?;
-        let (_, omission) = release.text.split_once(HAS_NOT)?;
-        Some(omission.to_owned())
+        (release.tag == Tag::EarlyRead).then(|| "read-before-commit".to_owned())
     }
 
     /// Returns the words that identify the stall at the end of `lines`. The `narrator` has told the
@@ -193,7 +189,7 @@ impl Failure {
     /// Returns the words that identify a stall of the group `name`, or `None` if its message is
     /// enough or `lines` lacks its steps.
     fn stall_words_in_group(&self, lines: &[Line], name: &str) -> Option<Vec<String>> {
-        if FOUND_WHILE_WORKING.iter().any(|defect| defect.describes(&self.reason)) {
+        if self.defect.is_some_and(|defect| FOUND_WHILE_WORKING.contains(&defect)) {
             return None;
         }
 

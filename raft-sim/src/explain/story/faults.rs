@@ -4,15 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     actions::{Action, Kind},
-    cluster::notes,
     obstacles::{self, Span, Timeline},
+    tag::Tag,
     words,
 };
 use crate::{
     explain::evidence::{self, Obstacle, Topic},
     outcome::Line,
     schedule::Fault,
-    trace::note::reports_skipped_fault,
     units::Ns,
 };
 
@@ -126,7 +125,7 @@ fn is_caused_by(fault: &Fault, obstacle: Obstacle, is_new: bool) -> bool {
 /// Returns whether `fault`, which has caused no obstacle, has done nothing else either.
 fn is_skipped(fault: &Fault, line: &Line) -> bool {
     match fault {
-        _ if notes(line).any(reports_skipped_fault) => true,
+        _ if evidence::of_kind(&line.rest, "fault-missed").count() > 0 => true,
         // A server can crash without running a replica of the group that is being explained.
         Fault::Kill { .. } | Fault::PowerLoss { .. } => !line.rest.contains_key("group"),
         // A request that its node rejects has been made all the same.
@@ -184,18 +183,10 @@ pub(super) fn describe(spans: &[&Span]) -> Vec<String> {
 
 /// Rewrites the faults among `actions` with hindsight, and adds the effects of triggered faults.
 pub(super) fn amend(actions: &mut Vec<Action>, lines: &[Line], timeline: &Timeline) {
-    let is_plan = |action: &Action| {
-        let fault = lines[action.position].rest.get("fault");
-        action.kind == Kind::Fault && fault.is_some_and(|fault| action.text == words::fault(fault))
-    };
-    let is_skip_notice = |action: &Action| {
-        action.kind == Kind::Fault
-            && lines[action.position].rest.contains_key("fault")
-            && reports_skipped_fault(&action.text)
-    };
+    let is_plan = |action: &Action| matches!(action.tag, Tag::Plan { .. });
     let planned: BTreeSet<usize> =
         actions.iter().filter(|action| is_plan(action)).map(|action| action.position).collect();
-    actions.retain(|action| !is_plan(action) && !is_skip_notice(action));
+    actions.retain(|action| !is_plan(action) && action.tag != Tag::Missed);
 
     let healing = actions.iter_mut().find(|action| action.kind == Kind::Heal);
     let healed_at = healing.as_ref().map(|action| action.at);
@@ -207,7 +198,8 @@ pub(super) fn amend(actions: &mut Vec<Action>, lines: &[Line], timeline: &Timeli
         }
     }
 
-    for Effect { first, from, text, is_event, .. } in effects_in(lines, timeline).into_iter().rev()
+    for Effect { first, from, text, is_event, nodes, .. } in
+        effects_in(lines, timeline).into_iter().rev()
     {
         let index = if is_event && planned.contains(&first) {
             actions.partition_point(|action| action.position < first)
@@ -216,7 +208,10 @@ pub(super) fn amend(actions: &mut Vec<Action>, lines: &[Line], timeline: &Timeli
         } else {
             continue;
         };
-        let action = Action::new(Kind::Fault, Topic::Lifecycle, text);
+        let mut action = Action::new(Kind::Fault, Topic::Lifecycle, text);
+        action.about.nodes =
+            obstacles::fault_in(&lines[first]).map(|fault| fault.nodes()).unwrap_or_default();
+        action.about.nodes.extend(nodes);
         actions.insert(index, Action { position: first, at: from, ..action });
     }
 }

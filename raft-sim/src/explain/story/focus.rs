@@ -10,16 +10,12 @@ use super::{
     Failure,
     actions::{Action, Kind, NO_NODE, Narrator},
     logs,
-    mentions::{group_in, nodes_in, numbers_after, tokens_in},
     stall::Stall,
 };
 use crate::{
     explain::evidence::Topic,
     oracle::{Rule, Subject},
 };
-
-/// The words that precede a log index in the text of an output.
-const INDEX_WORDS: &[&str] = &["index", "since", "changed at"];
 
 /// What a failure is about.
 #[derive(Debug, Default)]
@@ -34,8 +30,7 @@ pub(super) struct Focus {
     pub(super) group: Option<String>,
     /// The named group whose steps are being explained in place of those of the main group.
     pub(super) followed_group: Option<String>,
-    /// The shortened random numbers that identify the commands and watches involved.
-    tokens: BTreeSet<String>,
+
     sessions: BTreeSet<u64>,
     keys: BTreeSet<u64>,
 }
@@ -52,7 +47,7 @@ impl Focus {
             topics,
             group,
             followed_group: None,
-            tokens: BTreeSet::new(),
+
             sessions,
             keys,
         }
@@ -77,11 +72,6 @@ impl Focus {
             self.operations.extend(&stall.pending);
         }
         self.follow_operations(actions);
-
-        let named = actions
-            .iter()
-            .filter(|action| action.topic == Topic::Session && self.has_entry(action));
-        self.tokens = named.flat_map(|action| tokens_in(&action.text)).map(str::to_owned).collect();
 
         if self.nodes.is_empty()
             && !failure.is_found_late()
@@ -115,16 +105,16 @@ impl Focus {
         // If the main group has none of the operations, they belong to a named group.
         let is_main_group = self.followed_group.is_none() && self.group.is_none();
         if is_main_group && !named.iter().any(|action| self.has_group_of(action)) {
-            self.group = named.last().and_then(|action| group_in(&action.text));
+            self.group = named.last().and_then(|action| action.about.group.clone());
         }
 
         let own: Vec<&Action> =
             named.into_iter().filter(|action| self.has_group_of(action)).collect();
         for action in own {
-            self.sessions.extend(numbers_after(&action.text, "session"));
-            self.entries.extend(numbers_after(&action.text, "index"));
+            self.sessions.extend(&action.about.sessions);
+            self.entries.extend(&action.about.entries);
             if action.kind != Kind::Output {
-                let nodes = nodes_in(&action.text).into_iter().chain([action.node]);
+                let nodes = action.about.nodes.iter().copied().chain([action.node]);
                 self.nodes.extend(nodes.filter(|n| *n != NO_NODE));
             }
         }
@@ -132,7 +122,7 @@ impl Focus {
 
     /// Returns whether `action` belongs to the group in which the failure occurred.
     pub(super) fn has_group_of(&self, action: &Action) -> bool {
-        self.followed_group.is_some() || group_in(&action.text) == self.group
+        self.followed_group.is_some() || action.about.group == self.group
     }
 
     /// Returns whether `action` involves one of the entries.
@@ -141,26 +131,19 @@ impl Focus {
             return self.entries.range(range.clone()).next().is_some();
         }
 
-        // An output has its indexes only in its text, as in "releases a read at index 7".
-        let mut named = INDEX_WORDS.iter().flat_map(|word| numbers_after(&action.text, word));
-        action.kind == Kind::Output && named.any(|index| self.entries.contains(&index))
+        matches!(action.kind, Kind::Output | Kind::Log)
+            && !action.about.entries.is_disjoint(&self.entries)
     }
 
     /// Returns whether `action` is part of one of the operations.
     pub(super) fn has_operation(&self, action: &Action) -> bool {
-        let named = action
-            .operation
-            .map_or_else(|| numbers_after(&action.text, "operation"), |op| vec![op]);
-        named.iter().any(|op| self.operations.contains(op))
+        let mut named = action.operation.iter().chain(&action.about.operations);
+        named.any(|op| self.operations.contains(op))
     }
 
-    /// Returns whether `action` involves one of the commands, watches, sessions or keys.
+    /// Returns whether `action` involves one of the sessions or keys.
     pub(super) fn has_object(&self, action: &Action) -> bool {
-        let has = |word, all: &BTreeSet<u64>| {
-            !all.is_empty() && numbers_after(&action.text, word).iter().any(|id| all.contains(id))
-        };
-        tokens_in(&action.text).any(|token| self.tokens.contains(token))
-            || has("session", &self.sessions)
-            || (action.kind == Kind::Client && has("key", &self.keys))
+        !action.about.sessions.is_disjoint(&self.sessions)
+            || !action.about.keys.is_disjoint(&self.keys)
     }
 }

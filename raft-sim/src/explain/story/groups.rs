@@ -6,23 +6,20 @@
 
 use std::collections::BTreeMap;
 
-use raft_json::{Map, json};
+use raft_json::Map;
 use serde::Deserialize;
 
 use super::{
     Failure,
     actions::{NO_NODE, timed},
-    mentions::group_in,
-    notes,
 };
 use crate::{
-    explain::evidence::{self, Evidence, Topic},
+    explain::evidence::{self, Evidence, NodeOutput},
     outcome::Line,
-    trace::note::{self, Note},
     units::Ns,
 };
 
-/// The kind of a line that only carries notes or evidence.
+/// The kind of a line that only carries evidence.
 pub(super) const REMARK: &str = "remark";
 
 /// Returns the named groups whose steps are in `lines`, each with its latest generation.
@@ -44,7 +41,7 @@ pub(super) fn extract(lines: &[Line], name: &str, generation: usize) -> Vec<Line
     let mut final_facts = Vec::new();
 
     for line in lines {
-        let mut parts = shared_parts(line, name);
+        let mut parts = Vec::from_iter(fault_part(line, name));
         for (at, fact) in timed(line) {
             match fact {
                 Evidence::GroupStep { group, generation: step_generation, line: step }
@@ -56,11 +53,10 @@ pub(super) fn extract(lines: &[Line], name: &str, generation: usize) -> Vec<Line
                 Evidence::InGroup { group, fact } if group == name => {
                     add_fact(&mut parts, line, at, &fact)
                 }
-                Evidence::Output { topic, ref text, .. }
-                    if topic == Topic::Files || group_in(text).as_deref() == Some(name) =>
-                {
-                    add_fact(&mut parts, line, at, &fact);
-                }
+                _ if is_shared(&fact, name) => match fault_at(&mut parts, at) {
+                    Some(fault) => evidence::append(&mut fault.rest, &fact),
+                    None => add_fact(&mut parts, line, at, &fact),
+                },
                 Evidence::Obstacles { t, .. } => match fault_at(&mut parts, t) {
                     Some(fault) => evidence::append(&mut fault.rest, &fact),
                     None => add_fact(&mut parts, line, t, &fact),
@@ -100,12 +96,6 @@ fn fault_at(parts: &mut [Line], at: Ns) -> Option<&mut Line> {
     parts.first_mut().filter(|first| first.ev == "fault" && first.t == at)
 }
 
-fn add_note(line: &mut Line, note: &str) {
-    if let Some(notes) = line.rest.entry("out".into()).or_insert(json!([])).as_array_mut() {
-        notes.push(note.into());
-    }
-}
-
 fn add_fact(parts: &mut Vec<Line>, line: &Line, at: Ns, fact: &Evidence) {
     let mut part = remark(line, at);
     evidence::append(&mut part.rest, fact);
@@ -126,59 +116,36 @@ fn add_step(parts: &mut Vec<Line>, step: Line) {
     }
 }
 
-/// Appends the notes and the evidence of `step` to `line`.
+/// Appends the evidence of `step` to `line`.
 fn merge_into(line: &mut Line, step: &Line) {
-    for text in note::texts(step) {
-        add_note(line, text);
-    }
     for fact in evidence::of(&step.rest) {
         evidence::append(&mut line.rest, &fact);
     }
 }
 
-/// Returns the fault and the notes of `line` that concern the group `name` or whole servers.
-fn shared_parts(line: &Line, name: &str) -> Vec<Line> {
-    let mut parts = Vec::new();
-    if let Some(fault) = line.rest.get("fault") {
-        let mut part = Line { ev: line.ev.clone(), ..remark(line, line.t) };
-        part.rest.insert("fault".to_owned(), fault.clone());
-        part.rest.insert("group".to_owned(), name.into());
-        parts.push(part);
-    }
-
-    for (at, note) in notes::timed(line) {
-        let Some(note) = note_for(name, note) else { continue };
-        if parts.last().is_none_or(|last| last.t != at) {
-            parts.push(remark(line, at));
-        }
-        if let Some(last) = parts.last_mut() {
-            add_note(last, &note);
-        }
-    }
-    parts
+/// Returns the fault of `line`, if it has one, as a line of the group `name`.
+fn fault_part(line: &Line, name: &str) -> Option<Line> {
+    let mut part = Line { ev: line.ev.clone(), ..remark(line, line.t) };
+    part.rest.insert("fault".to_owned(), line.rest.get("fault")?.clone());
+    part.rest.insert("group".to_owned(), name.into());
+    Some(part)
 }
 
-/// Returns the note `text` as it would be written if the group `name` were the only one, or `None`
-/// if the explanation of that group does not need the note.
-fn note_for(name: &str, text: &str) -> Option<String> {
-    match Note::of(text) {
-        Note::InGroup { group, note: inner } if group == name => Some(note::for_main_group(inner)),
-        // The steps of the replicas already reveal the members.
-        _ if note::lists_members(text) => None,
-        Note::Runtime(_) | Note::ServerLog { .. } | Note::Healing | Note::Strike { .. }
-            if concerns_group(name, text) =>
-        {
-            Some(text.to_owned())
-        }
-        _ => None,
-    }
-}
-
-/// Returns whether the note `text` is about the group `name` or about whole servers.
-fn concerns_group(name: &str, text: &str) -> bool {
-    match group_in(text) {
-        Some(group) => group == name,
+/// Returns whether `fact` is about the group `name` or about whole servers.
+fn is_shared(fact: &Evidence, name: &str) -> bool {
+    match fact {
         // A session that is mentioned without a group belongs to the main group.
-        None => !note::mentions_session(text),
+        Evidence::Remark { about, .. } | Evidence::Decided { about, .. } => {
+            about.group.as_ref().map_or(about.topics.is_empty(), |group| group == name)
+        }
+        Evidence::Output { output, .. } => {
+            matches!(output, NodeOutput::Files(_) | NodeOutput::Unsynced { .. })
+        }
+        Evidence::Healing {}
+        | Evidence::Strike { .. }
+        | Evidence::Wiped { .. }
+        | Evidence::FaultMissed {}
+        | Evidence::Rewritten {} => true,
+        _ => false,
     }
 }

@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use super::{
     actions::{Action, Kind, Narrator},
     cluster::NodeNow,
-    facts::{STOPS, STOPS_UNCONFIRMED},
     faults, logs,
-    mentions::nodes_in,
     obstacles::Timeline,
     traffic::Traffic,
 };
@@ -120,7 +118,7 @@ pub(super) struct History<'a> {
     /// The trace index of each pending request of an operator, by node and ticket.
     pub(super) tickets: BTreeMap<(u64, u64), usize>,
     states: BTreeMap<u64, Vec<Dated<State>>>,
-    fields: BTreeMap<u64, BTreeMap<String, Vec<Dated<FieldValue>>>>,
+    fields: BTreeMap<u64, BTreeMap<Field, Vec<Dated<FieldValue>>>>,
 }
 
 impl<'a> History<'a> {
@@ -180,8 +178,10 @@ impl<'a> History<'a> {
             let has_entries =
                 loss.entries.as_ref().is_some_and(|lost| *lost.start() <= restarted.last);
             let has_term = !crashed.is_vote_durable && restarted.term == crashed.term;
-            if has_entries || has_term {
-                loss.text = format!("{STOPS_UNCONFIRMED}{}", loss.text.trim_start_matches(STOPS));
+            if (has_entries || has_term)
+                && let Some(text) = loss.hindsight.take()
+            {
+                loss.text = text;
             }
         }
     }
@@ -232,9 +232,12 @@ impl<'a> History<'a> {
                 Evidence::Crash { n, .. } => self.tickets.retain(|(node, _), _| *node != n),
                 Evidence::Status { n, fields } => {
                     let known = self.fields.entry(n).or_default();
-                    for (name, text) in fields {
-                        let value = FieldValue::parse(text);
-                        known.entry(name).or_default().push(Dated { at, position, value });
+                    for (field, value) in fields {
+                        known.entry(field).or_default().push(Dated {
+                            at,
+                            position,
+                            value: value.into(),
+                        });
                     }
                 }
                 _ => {}
@@ -263,10 +266,7 @@ impl<'a> History<'a> {
 
     /// Returns every value that the `field` of node `n` has had.
     pub(super) fn values(&self, n: u64, field: Field) -> &[Dated<FieldValue>] {
-        self.fields
-            .get(&n)
-            .and_then(|fields| fields.get(&field.to_string()))
-            .map_or(&[], Vec::as_slice)
+        self.fields.get(&n).and_then(|fields| fields.get(&field)).map_or(&[], Vec::as_slice)
     }
 
     /// Returns a part of the state of node `n` at the time `at`. Its usual value is the empty string.
@@ -276,7 +276,7 @@ impl<'a> History<'a> {
 
     /// Returns the meaning of the `field` of node `n` at the time `at`.
     pub(super) fn meaning(&self, n: u64, field: Field, at: Ns) -> Meaning {
-        self.value(n, field, at).map_or(Meaning::Usual, |value| value.meaning)
+        self.value(n, field, at).map_or(Meaning::Usual, |value| value.meaning.clone())
     }
 
     fn value(&self, n: u64, field: Field, at: Ns) -> Option<&FieldValue> {
@@ -290,8 +290,8 @@ impl<'a> History<'a> {
 
     /// Returns the voters that node `n` knows at the time `at`, as two lists if they are joint.
     pub(super) fn voters(&self, n: u64, at: Ns) -> Vec<Vec<u64>> {
-        let halves =
-            [Field::Voters, Field::OutgoingVoters].map(|field| nodes_in(self.field(n, field, at)));
+        let halves = [Field::Voters, Field::OutgoingVoters]
+            .map(|field| self.meaning(n, field, at).nodes().to_vec());
         halves.into_iter().filter(|half| !half.is_empty()).collect()
     }
 

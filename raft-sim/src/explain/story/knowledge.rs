@@ -33,7 +33,7 @@ pub(super) struct Knowledge {
     /// The leaders so far, by term.
     pub(super) leaders: BTreeMap<u64, u64>,
     /// The named parts of each node's state.
-    status: BTreeMap<u64, BTreeMap<String, FieldValue>>,
+    status: BTreeMap<u64, BTreeMap<Field, FieldValue>>,
     /// The terms of the entries on each node's disk.
     disks: BTreeMap<u64, Vec<u64>>,
     /// The highest index that was ever durable, by node and term of the entry.
@@ -46,8 +46,8 @@ pub(super) struct Knowledge {
     rejections_received: BTreeMap<(u64, u64), BTreeSet<u64>>,
     /// The term and index of the candidate's last entry in the latest request for each vote.
     pub(super) candidacies: BTreeMap<Vote, (u64, u64)>,
-    /// The descriptions of entries, by index and term.
-    pub(super) entries: BTreeMap<(u64, u64), (Topic, String)>,
+    /// The topics, descriptions and sessions of entries, by index and term.
+    pub(super) entries: BTreeMap<(u64, u64), (Topic, String, Option<u64>)>,
     /// When each numbered message was sent.
     pub(super) sent: BTreeMap<u64, Moment>,
     /// The highest term of a rejected pre-vote that was delivered, by candidate.
@@ -61,19 +61,18 @@ pub(super) struct Knowledge {
 impl Knowledge {
     /// Applies one fact of the event at `moment`.
     pub(super) fn take(&mut self, fact: &Evidence, moment: Moment) {
-        self.is_present = true;
+        self.is_present |= !fact.is_basic();
         match fact {
+            Evidence::Rewritten {} => self.is_rewritten = true,
             Evidence::Deviations(declared) => self.deviations = *declared,
             Evidence::Status { n, fields } => {
                 let status = self.status.entry(*n).or_default();
-                for (name, text) in fields {
-                    status.insert(name.clone(), FieldValue::parse(text.clone()));
-                }
+                status.extend(fields.iter().map(|(field, value)| (*field, value.clone().into())));
                 status.retain(|_, value| value.meaning != Meaning::Usual);
-                self.is_rewritten |= status.contains_key("recovery epoch");
+                self.is_rewritten |= status.contains_key(&Field::RecoveryEpoch);
             }
-            Evidence::Entry { index, term, topic, text, .. } => {
-                self.entries.insert((*index, *term), (*topic, text.clone()));
+            Evidence::Entry { index, term, topic, text, session, .. } => {
+                self.entries.insert((*index, *term), (*topic, text.clone(), *session));
             }
             Evidence::Durable { n, hard, from, terms } => {
                 if let Some((term, candidate)) = *hard {
@@ -134,32 +133,27 @@ impl Knowledge {
     }
 
     /// Returns the named parts of the state of node `n`.
-    pub(super) fn status(&self, n: u64) -> impl Iterator<Item = (&String, &String)> {
-        self.status.get(&n).into_iter().flatten().map(|(name, value)| (name, &value.text))
+    pub(super) fn status(&self, n: u64) -> impl Iterator<Item = (Field, &FieldValue)> {
+        self.status.get(&n).into_iter().flatten().map(|(field, value)| (*field, value))
     }
 
     /// Returns one part of the state of node `n`, or an empty string if it has its usual value.
     pub(super) fn field(&self, n: u64, field: Field) -> &str {
-        self.field_named(n, &field.to_string())
-    }
-
-    /// Returns a part like [`Self::field`], by the `name` that it has in the trace.
-    pub(super) fn field_named(&self, n: u64, name: &str) -> &str {
-        self.value(n, name).map_or("", |value| value.text.as_str())
+        self.value(n, field).map_or("", |value| value.text.as_str())
     }
 
     /// Returns the meaning of the `field` of node `n`.
     pub(super) fn meaning(&self, n: u64, field: Field) -> Meaning {
-        self.value(n, &field.to_string()).map_or(Meaning::Usual, |value| value.meaning)
+        self.value(n, field).map_or(Meaning::Usual, |value| value.meaning.clone())
     }
 
-    fn value(&self, n: u64, name: &str) -> Option<&FieldValue> {
-        self.status.get(&n)?.get(name)
+    fn value(&self, n: u64, field: Field) -> Option<&FieldValue> {
+        self.status.get(&n)?.get(&field)
     }
 
     /// Returns the voters that node `n` knows: one list, two in a joint configuration, or none.
     pub(super) fn voters(&self, n: u64) -> Vec<Vec<u64>> {
-        let list = |field| super::mentions::nodes_in(self.field(n, field));
+        let list = |field| self.meaning(n, field).nodes().to_vec();
         [Field::Voters, Field::OutgoingVoters]
             .map(list)
             .into_iter()

@@ -9,8 +9,8 @@
 //! | --- | --- |
 //! | `cluster`, `logs` | reconstruct each node's role, term, log and disk after each event |
 //! | `knowledge` | accumulates the evidence of the trace |
-//! | `actions` | translates events into protocol-level actions, with the next four modules |
-//! | `changes`, `facts`, `notes` | describe changes of state, evidence and notes |
+//! | `actions` | translates events into protocol-level actions, with the next five modules |
+//! | `changes`, `facts`, `steps`, `notes` | describe changes of state, messages, other steps of nodes, and the rest |
 //! | `clients` | identifies client operations |
 //! | `tag` | marks the actions that need special treatment |
 //! | `flaws` | recognizes steps that Raft does not allow |
@@ -54,21 +54,23 @@ mod internals;
 mod knowledge;
 pub mod lines;
 mod logs;
-mod mentions;
+
 mod notes;
 mod obstacles;
 mod outage;
 mod requests;
+pub mod rules;
 mod sentences;
 mod stall;
+mod steps;
 mod tag;
 mod traffic;
 mod unfinished;
+pub mod words;
 
 use std::collections::BTreeMap;
 
 use raft_json::Value;
-pub use raft_sim_engine::explain::{rules, words};
 
 pub use account::{Account, Sentence};
 use actions::{Action, Kind, Narrator};
@@ -82,7 +84,7 @@ pub(crate) use failure::{Cause, Signature};
 use sentences::{add, sentence};
 
 use crate::{
-    oracle::Rule,
+    oracle::{Defect, Rule},
     outcome::{Line, RunOutcome, Verdict},
     schedule::{ClientOp, Schedule},
     system::HANGS,
@@ -142,9 +144,13 @@ fn describe_statistics(outcome: &RunOutcome) -> String {
 pub fn of_failure(schedule: &Schedule, outcome: &RunOutcome) -> Option<String> {
     let failure = match &outcome.verdict {
         Verdict::Violation(violation) => Failure::from(violation),
-        Verdict::Panic { message, node, event, .. } => {
-            Failure { rule: None, event: *event, reason: panic_reason(message, *node) }
-        }
+        Verdict::Panic { message, node, event, .. } => Failure {
+            rule: None,
+            defect: None,
+            cause: None,
+            event: *event,
+            reason: panic_reason(message, *node),
+        },
         _ => return None,
     };
     Some(story(schedule, &outcome.trace, Some(&failure), Detail::Short))
@@ -213,6 +219,8 @@ fn failure_in(trace: &Trace) -> Option<Failure> {
     matches!(trace.footer.verdict.as_str(), "violation" | "panic").then(|| Failure {
         // The oldest traces name only the group.
         rule: Rule::from_id(text("rule")).or_else(|| Rule::from_id(text("oracle"))),
+        defect: Defect::ALL.iter().copied().find(|defect| defect.name() == text("defect")),
+        cause: None,
         event: field("event").and_then(Value::as_u64).unwrap_or(trace.footer.events),
         reason: match field("node").and_then(Value::as_u64) {
             Some(node) if field("message").is_some() => panic_reason(text("message"), node),

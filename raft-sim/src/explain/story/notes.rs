@@ -1,98 +1,112 @@
-//! Turns the notes of a trace line, which describe the effects of its event, into actions.
+//! Describes the facts of a trace line that are no steps of a node: those of clients, faults, operators
+//! and the servers of the runtime.
 
 use super::{
     actions::{Action, Kind, NO_NODE},
     clients::Clients,
-    cluster::{self, NodeNow},
+    cluster::NodeNow,
     flaws::Flaw,
-    mentions::nodes_in,
+    steps,
     tag::Tag,
     words,
 };
 use crate::{
-    explain::evidence::{
-        self, Evidence, Topic,
-        plain::{self, split_camel_case},
-    },
-    outcome::Line,
-    schedule::{Fault, Schedule},
-    trace::note::{self, Note, OperationStep},
-    units::Ns,
+    explain::evidence::{Evidence, OperationStep, Prompt, Topic, plain},
+    oracle::{Subject, coverage::Point},
 };
 
-/// Returns the notes of `line`, each with its time.
-pub(super) fn timed(line: &Line) -> Vec<(Ns, &str)> {
-    let mut all: Vec<(Ns, &str)> = cluster::notes(line).map(|note| (line.t, note)).collect();
-    for fact in evidence::of_kind(&line.rest, "time") {
-        if let Evidence::Time { t, notes } = fact {
-            all.iter_mut().skip(notes).for_each(|(at, _)| *at = t);
-        }
-    }
-    all
-}
+/// Describes `fact`, unless other actions cover it. A step of a client operation is also recorded in
+/// `clients`.
+pub(super) fn describe(fact: &Evidence, clients: &mut Clients<'_>) -> Option<Action> {
+    let fault = |n: u64, text: String| {
+        let about = Subject { nodes: vec![n], ..Subject::default() };
+        Action { about, ..Action::new(Kind::Fault, Topic::Lifecycle, text) }
+    };
 
-/// Describes the note `text` of an event at node `n`, unless other actions cover it. A step of a
-/// client operation is also recorded in `clients`.
-pub(super) fn describe(
-    text: &str,
-    n: u64,
-    clients: &mut Clients<'_>,
-    schedule: Option<&Schedule>,
-) -> Option<Action> {
-    let fault = |sentence| Action::new(Kind::Fault, Topic::Lifecycle, sentence);
-
-    Some(match Note::of(text) {
-        Note::Send { .. } | Note::Persist { .. } | Note::Apply { .. } | Note::Ignored => {
-            return None;
+    Some(match fact {
+        Evidence::Operation { op, step } => operation(*op, step, clients)?,
+        Evidence::InGroup { group, fact } => in_group(group, fact, clients)?,
+        Evidence::Down { n, .. } => {
+            Action { node: *n, ..Action::new(Kind::Stop, Topic::Lifecycle, "goes down".to_owned()) }
         }
-        Note::Operation { op, step } => operation(op, step, n, clients)?,
-        Note::Call { op, text } => Action { operation: op, ..call(text.to_owned()) },
-        Note::InGroup { group, note } => {
-            let sentence = if let Note::Call { text, .. } = Note::of(note) { text } else { note };
-            call(format!("in group {group}: {sentence}"))
-        }
-        Note::Runtime(sentence) if note::mentions_session(sentence) => {
-            Action::new(Kind::Output, Topic::Session, sentence.to_owned())
-        }
-        Note::Runtime(sentence) => fault(sentence.to_owned()),
-        Note::ServerLog { server, line } => server_log(server, line)?,
-        Note::Down { node, .. } => {
-            Action { node, ..Action::new(Kind::Stop, Topic::Lifecycle, "goes down".to_owned()) }
-        }
-        Note::Healing => {
+        Evidence::Healing {} => {
             let sentence = "fault injection stops and existing faults are healed";
             Action::new(Kind::Heal, Topic::Lifecycle, sentence.to_owned())
         }
-        Note::LayerEvent => {
-            let event = plain::text(text);
-            let report = format!("reports: {}", event.strip_prefix("did ").unwrap_or(&event));
-            Action { node: n, ..Action::new(Kind::Output, Topic::Session, report) }
+        Evidence::Wiped { n, next: Some(next) } => {
+            fault(*n, format!("n{n} has lost its disk and will rejoin as incarnation {next}"))
         }
-        Note::OperatorRequest { request, is_accepted } => match schedule {
-            Some(schedule) => fault(operator_request(schedule, request, is_accepted)),
-            None => fault(plain::text(text)),
-        },
-        _ => fault(describe_fault(text)),
+        Evidence::Wiped { n, next: None } => fault(*n, format!("n{n} has lost its data")),
+        Evidence::Strike { n, strike, moment } => {
+            let (strike, moment) = (plain::words(strike), plain::words(moment));
+            fault(*n, format!("a triggered fault hits n{n}: {strike} (trigger: {moment})"))
+        }
+        Evidence::FaultMissed {} => {
+            let sentence = "this is not possible at the moment, so nothing happens";
+            Action { tag: Tag::Missed, ..fault(NO_NODE, sentence.to_owned()) }
+        }
+        Evidence::Upkeep { what, is_accepted } => {
+            let rejection = if *is_accepted { "" } else { ", and the request is rejected" };
+            let sentence = format!("an operator asks to {}{rejection}", what.phrase());
+            Action { tag: Tag::Upkeep, ..fault(NO_NODE, sentence) }
+        }
+        Evidence::Remark { text, about } => {
+            // A remark with a topic is about a client or a state machine, and any other about a fault.
+            let (kind, topic) = about
+                .topics
+                .first()
+                .map_or((Kind::Fault, Topic::Lifecycle), |topic| (Kind::Output, *topic));
+            Action { about: (**about).clone(), ..Action::new(kind, topic, text.clone()) }
+        }
+        Evidence::Decided { process, point, after, text, about } => {
+            let sentence = format!("{process} reports {}: {text}", occasion(*after));
+            let action = match about.topics.first() {
+                Some(topic) => Action::new(Kind::Output, *topic, sentence),
+                None => Action::new(Kind::Log, Topic::Lifecycle, sentence),
+            };
+            let is_routine = matches!(
+                point,
+                Point::PeerConnected
+                    | Point::PeerDisconnected
+                    | Point::CatalogueRead
+                    | Point::MessageRejected
+            );
+            let tag = if is_routine { Tag::Housekeeping } else { Tag::Plain };
+            let peer = about.nodes.first().copied().unwrap_or(NO_NODE);
+            Action { peer, tag, about: (**about).clone(), ..action }
+        }
+        _ => return None,
     })
 }
 
-fn call(text: String) -> Action {
-    let tag = Tag::of_call(&text);
-    Action { tag, ..Action::new(Kind::Client, Topic::Client, text) }
+const fn occasion(prompt: Prompt) -> &'static str {
+    match prompt {
+        Prompt::Start => "at its start",
+        Prompt::Message => "after a message",
+        Prompt::Connection => "after a change of a connection",
+        Prompt::Work => "after work on its disk or state machine",
+        Prompt::TimerOrCall => "after a timer or a call",
+    }
 }
 
-/// Describes a `line` in the log of `server`, unless other actions cover it.
-fn server_log(server: &str, line: &str) -> Option<Action> {
-    if note::logs_role_or_members(server, line) {
-        return None;
-    }
-
-    let action = Action::new(Kind::Log, Topic::Lifecycle, format!("{server} logs: {line}"));
-    Some(Action { peer: nodes_in(server).first().copied().unwrap_or(NO_NODE), ..action })
+/// Describes a `fact` about the clients or state machines of the named `group`.
+fn in_group(group: &str, fact: &Evidence, clients: &mut Clients<'_>) -> Option<Action> {
+    let mut action = if let Evidence::Output { n, output } = fact {
+        let action = steps::output(output);
+        Action { node: *n, text: format!("{} in group {group}", action.text), ..action }
+    } else {
+        // Each group numbers its own calls, so only the subject may name the operation.
+        let mut action = describe(fact, clients)?;
+        action.about.operations.extend(action.operation.take());
+        let text = format!("in group {group}: {}", action.text);
+        Action { kind: Kind::Client, topic: Topic::Client, text, ..action }
+    };
+    action.about.group = Some(group.to_owned());
+    Some(action)
 }
 
 /// Describes how `node` passes entries `first` to `last` to its state machine, which has been given
-/// those up to `before`. Only a trace that `has_evidence` assigns all such notes to the right node,
+/// those up to `before`. Only a trace that `has_evidence` assigns all such steps to the right node,
 /// so other traces are not checked.
 pub(super) fn apply(
     node: &NodeNow,
@@ -118,128 +132,63 @@ pub(super) fn apply(
     Action::new(Kind::ApplyRequest, Topic::Machine, text).flawed(mistake).with_entries(first, last)
 }
 
-/// Records and describes a `step` of the client operation `op` at node `n`.
-fn operation(
-    op: u64,
-    step: OperationStep<'_>,
-    n: u64,
-    clients: &mut Clients<'_>,
-) -> Option<Action> {
-    let returned_index = match step {
-        OperationStep::Returned { index, .. } => Some(index),
-        _ => None,
-    };
-    let result = match step {
+/// Records and describes a `step` of the client operation `op`.
+fn operation(op: u64, step: &OperationStep, clients: &mut Clients<'_>) -> Option<Action> {
+    let mut action =
+        Action { operation: Some(op), ..Action::new(Kind::Client, Topic::Client, String::new()) };
+    action.about.keys.extend(clients.key(op));
+
+    action.text = match step {
         OperationStep::Begun { client } => {
-            clients.begin(client, op);
-            String::new()
+            clients.begin(*client, op);
+            clients.describe_operation(op)
+        }
+        OperationStep::Accepted { n } => {
+            clients.accept(op, *n);
+            return None;
+        }
+        OperationStep::Declined { n, why } => {
+            action.node = *n;
+            action.tag = Tag::RejectedOperation;
+            format!("rejects operation {op}: {}", why.replace('-', " "))
         }
         OperationStep::Returned { index, reply } => {
-            let reply = words::reply(reply);
-            let staleness = clients.complete(op, index);
+            let staleness = clients.complete(op, *index);
             let server = clients.served_by(op);
-            format!(": completed{server} at log index {index}{reply}{staleness}")
+            action = action.with_entries(*index, *index);
+            action.about.entries.insert(*index);
+            action.about.nodes.extend(server);
+
+            let server = server.map(|n| format!(" by n{n}")).unwrap_or_default();
+            let reply = words::reply(reply);
+            format!(
+                "{}: completed{server} at log index {index}{reply}{staleness}",
+                clients.describe_operation(op)
+            )
         }
         OperationStep::Rejected => {
             clients.reject(op);
-            ": rejected, with no effect".to_owned()
+            format!("{}: rejected, with no effect", clients.describe_operation(op))
         }
         OperationStep::Abandoned => {
             clients.time_out(op);
-            ": the client gives up, so its outcome is unknown".to_owned()
+            format!(
+                "{}: the client gives up, so its outcome is unknown",
+                clients.describe_operation(op)
+            )
         }
-        // An event without a node is an operator's request, whose number is not that of an operation.
-        OperationStep::Accepted | OperationStep::RejectedByNode { .. } if n == NO_NODE => {
-            return None;
+        OperationStep::Called { caller, request } => format!("{caller} {request} (operation {op})"),
+        OperationStep::Succeeded { result: None, .. } => format!("operation {op} succeeds"),
+        OperationStep::Succeeded { result: Some(result), index } => {
+            action.about.entries.extend(index);
+            let source = index.map(|index| format!(" from index {index}")).unwrap_or_default();
+            format!("operation {op} returns {result}{source}")
         }
-        OperationStep::Accepted => {
-            clients.accept(op, n);
-            return None;
+        OperationStep::Failed { error, point } => {
+            action.tag = Tag::FailedCall(*point);
+            format!("operation {op} fails: {error}")
         }
-        OperationStep::RejectedByNode { why } => {
-            let text = format!("rejects operation {op}: {}", why.replace('-', " "));
-            let action = Action::new(Kind::Client, Topic::Client, text);
-            return Some(Action {
-                node: n,
-                tag: Tag::RejectedOperation,
-                operation: Some(op),
-                ..action
-            });
-        }
+        OperationStep::Dropped => format!("operation {op} is dropped by its caller"),
     };
-
-    let text = format!("{}{result}", clients.describe_operation(op));
-    let action = Action { operation: Some(op), ..Action::new(Kind::Client, Topic::Client, text) };
-    Some(match returned_index {
-        Some(index) => action.with_entries(index, index),
-        None => action,
-    })
-}
-
-/// Describes an operator request issued after healing. The trace records it in its `Debug` form.
-fn operator_request(schedule: &Schedule, request: &str, is_accepted: bool) -> String {
-    let planned = schedule.faults.iter().find_map(|timed| match &timed.fault {
-        Fault::Upkeep { what, .. } if format!("{what:?}") == request => {
-            Some(words::operation(what))
-        }
-        _ => None,
-    });
-    let action = planned.unwrap_or_else(|| plain::text(request));
-    let rejection = if is_accepted { "" } else { ", and the request is rejected" };
-    format!("{} to {action}{rejection}", words::OPERATOR_ASKS)
-}
-
-/// Rewrites a note about a fault as a sentence.
-fn describe_fault(note: &str) -> String {
-    match Note::of(note) {
-        Note::Strike { strike, node, moment } => format!(
-            "a triggered fault hits {node}: {} (trigger: {})",
-            split_camel_case(strike),
-            split_camel_case(moment)
-        ),
-        Note::DiskLost { node, incarnation } => {
-            format!("{node} has lost its disk and will rejoin as incarnation {incarnation}")
-        }
-        Note::LevelChanged { node, old, new } => {
-            format!("{node} changes from protocol level {old} to {new}")
-        }
-        Note::ForcedRecovery { node, last } => {
-            format!("{node} is forced to continue without a majority, with its log up to {last}")
-        }
-        Note::ApplyFailed { index } => {
-            format!("the state machine fails to apply entry {index}")
-        }
-        Note::InstallFailed { index } => {
-            format!("installing the snapshot at index {index} fails")
-        }
-        Note::NoRecoveryPlan { why } => format!("no recovery plan is possible: {why}"),
-        Note::NoSurvivor => {
-            "no survivor can recover the cluster, so the lost nodes are restored".to_owned()
-        }
-        _ => plain::text(note),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::describe_fault;
-
-    #[test]
-    fn notes_of_the_trace_become_sentences() {
-        for (note, sentence) in [
-            (
-                "PowerLoss strikes n1 at the moment VoteWritten",
-                "a triggered fault hits n1: power loss (trigger: vote written)",
-            ),
-            (
-                "n2 has lost its disk; its next life is 3",
-                "n2 has lost its disk and will rejoin as incarnation 3",
-            ),
-            ("n2 goes from level 1 to 2", "n2 changes from protocol level 1 to 2"),
-            ("the machine fails at 7", "the state machine fails to apply entry 7"),
-            ("the disk of n3 is emptied", "the disk of n3 is emptied"),
-        ] {
-            assert_eq!(describe_fault(note), sentence);
-        }
-    }
+    Some(action)
 }

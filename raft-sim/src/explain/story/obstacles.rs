@@ -8,12 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
-use super::{actions::NO_NODE, notes};
+use super::actions::{NO_NODE, timed_of};
 use crate::{
     explain::evidence::{self, Evidence, Obstacle, Obstacles},
     outcome::Line,
     schedule::{Fault, strike::Hanging},
-    trace::note::Note,
     units::Ns,
     world::script,
 };
@@ -147,20 +146,15 @@ enum Change {
 
 fn changes_in(line: &Line) -> Vec<(Ns, Change)> {
     let mut changes = Vec::new();
-    for (at, note) in notes::timed(line) {
-        match Note::of(note) {
-            Note::Healing => changes.push((at, Change::Healing)),
-            Note::Down { node, .. } => changes.push((at, Change::Crash(node))),
+    for (at, fact) in timed_of(line, &["healing", "down", "obstacles"]) {
+        match fact {
+            Evidence::Healing {} => changes.push((at, Change::Healing)),
+            Evidence::Down { n, .. } => changes.push((at, Change::Crash(n))),
+            Evidence::Obstacles { t, all } => changes.push((t, Change::Recorded(all))),
             _ => {}
         }
     }
-
-    for fact in evidence::of_kind(&line.rest, "obstacles") {
-        if let Evidence::Obstacles { t, all } = fact {
-            changes.push((t, Change::Recorded(all)));
-        }
-    }
-    changes.sort_by_key(|(at, _)| *at);
+    changes.sort_by_key(|(at, change)| (*at, matches!(change, Change::Recorded(_))));
     changes
 }
 

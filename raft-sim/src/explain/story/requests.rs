@@ -3,7 +3,6 @@
 use super::{
     actions::{Action, Kind},
     history::{Dated, History},
-    mentions::nodes_in,
     unfinished::{Unfinished, is_old},
     words,
 };
@@ -25,7 +24,7 @@ pub(super) fn unanswered(history: &History<'_>, n: u64) -> Vec<Unfinished> {
             request.text
         );
 
-        for peer in nodes_in(&request.text) {
+        for &peer in &request.about.nodes {
             let matched = history.field(n, Field::MatchIndex(peer), end);
             let role = history.field(peer, Field::Membership, end).to_lowercase();
             if !matched.is_empty() && !role.is_empty() {

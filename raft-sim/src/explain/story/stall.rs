@@ -11,13 +11,12 @@ use super::{
     flaws::is_majority,
     history::History,
     logs,
-    mentions::nodes_in,
     sentences::with_subject,
     tag::Tag,
     words,
 };
 use crate::{
-    explain::evidence::{Field, Meaning, NEW_DISK_MARK, Obstacle, Topic},
+    explain::evidence::{Field, Meaning, Obstacle, Topic},
     units::Ns,
 };
 
@@ -25,8 +24,6 @@ use crate::{
 const LOOPS_MAX: usize = 14;
 /// The maximum number of pending client operations that are named.
 const PENDING_MAX: usize = 2;
-/// The number of words from the error of a call that go into a finding ID.
-const ERROR_WORDS: usize = 3;
 
 /// The nodes that a lasting fault keeps from making progress.
 #[derive(Debug, Default)]
@@ -151,7 +148,7 @@ impl Stall {
             Kind::Log => true,
             _ if is_covered => false,
             Kind::Client => {
-                action.tag == Tag::FailedCall
+                matches!(action.tag, Tag::FailedCall(_))
                     || (action.led && action.tag == Tag::RejectedOperation)
             }
             _ if !is_involved || is_routine => false,
@@ -227,26 +224,29 @@ fn unanswered(leader: u64, pending: &[&Action], recent: &[Action]) -> Diagnosis 
     Diagnosis { nodes: vec![leader], expected: lines.join("\n"), signature }
 }
 
-/// Returns the first words of the most frequent reason for which calls fail in `actions`.
+/// Returns the name of the most frequent kind of error with which calls fail in `actions`.
 fn usual_error(actions: &[Action]) -> Vec<String> {
-    let mut counts: BTreeMap<Vec<&str>, u64> = BTreeMap::new();
-    for action in actions.iter().filter(|action| action.tag == Tag::FailedCall) {
-        let reason = action.text.rsplit(": ").next().unwrap_or_default();
-        let start = words::without_numbers(reason).into_iter().take(ERROR_WORDS).collect();
-        *counts.entry(start).or_default() += 1;
+    let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
+    for action in actions {
+        if let Tag::FailedCall(kind) = action.tag {
+            *counts.entry(kind.map_or("call-failed", |kind| kind.name())).or_default() += 1;
+        }
     }
 
     let usual = counts.into_iter().max_by_key(|(_, count)| *count);
-    usual.into_iter().flat_map(|(start, _)| start).map(str::to_owned).collect()
+    usual.into_iter().map(|(name, _)| name.to_owned()).collect()
 }
 
 /// Returns the unusual parts of the state of node `n`, without their numbers.
 fn unusual(narrator: &Narrator<'_>, n: u64) -> Vec<String> {
-    let names = [Field::Lifecycle, Field::RightToVote, Field::StateMachine];
-    let fields = names.iter().map(|name| (name, narrator.known.field(n, *name)));
-    let fields = fields.filter(|(_, value)| !value.is_empty());
-    fields
-        .map(|(name, value)| format!("{name} {}", value.split(' ').next().unwrap_or(value)))
+    let word = |field: Field| match narrator.known.meaning(n, field) {
+        Meaning::Usual => None,
+        Meaning::Lifecycle { name, .. } => Some(name),
+        _ => Some(field.name()),
+    };
+    [Field::Lifecycle, Field::RightToVote, Field::StateMachine]
+        .into_iter()
+        .filter_map(word)
         .collect()
 }
 
@@ -268,8 +268,8 @@ fn peers_by_lag<'a>(
     excused: &Excused,
 ) -> Vec<Peer<'a>> {
     let known = &narrator.known;
-    let tracked = known.status(n).filter(|(name, _)| name.starts_with("match index"));
-    let mut members: Vec<u64> = tracked.flat_map(|(name, _)| nodes_in(name)).collect();
+    let tracked = known.status(n).filter(|(field, _)| matches!(field, Field::MatchIndex(_)));
+    let mut members: Vec<u64> = tracked.filter_map(|(field, _)| field.peer()).collect();
     if members.is_empty() {
         members = known.voters(n).concat();
     }
@@ -309,10 +309,10 @@ impl MissingStep {
         words.push(self.name.to_owned());
 
         let mode = narrator.known.meaning(leader, Field::Replication(self.node));
-        if mode == Meaning::NeedsSnapshot {
+        if mode.needs_snapshot() {
             words.push("snapshot".to_owned());
         }
-        if replication(narrator, leader, self.node).contains(NEW_DISK_MARK) {
+        if matches!(mode, Meaning::Replication { has_new_disk: true, .. }) {
             words.push("new disk".to_owned());
         }
         words
@@ -376,18 +376,13 @@ fn stuck_under_leader(
     // A peer that is silent or needs a snapshot may lag because of a fault, so a stuck peer in
     // plain replicate mode says more about the cause.
     let known = &narrator.known;
-    peers.retain(|peer| known.meaning(n, Field::Replication(peer.id)) == Meaning::Replicating);
+    peers.retain(|peer| known.meaning(n, Field::Replication(peer.id)) == Meaning::REPLICATING);
     let at_plain_peer = missing_step(n, leader, &peers, recent).filter(|step| step.node != n);
     let signature = at_plain_peer.as_ref().unwrap_or(&step).words(narrator, n);
 
     let MissingStep { node, expected, .. } = step;
     let nodes = if node == n { vec![n] } else { vec![n, node] };
     Some(Diagnosis { nodes, expected, signature })
-}
-
-/// Returns the state of the replication from `leader` to `peer`.
-fn replication<'a>(narrator: &'a Narrator<'_>, leader: u64, peer: u64) -> &'a str {
-    narrator.known.field(leader, Field::Replication(peer))
 }
 
 /// Diagnoses a cluster that has no leader.

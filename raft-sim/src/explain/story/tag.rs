@@ -1,9 +1,6 @@
 //! Distinguishes the actions that need other treatment than the rest of their kind.
-//!
-//! A trace stores outputs and calls only as text, which is classified here when it is read.
 
-use super::mentions::numbers_after;
-use crate::explain::evidence::steps::{REJECTS, TO_INSTALL};
+use crate::oracle::coverage::Point;
 
 /// A refinement of the kind of an action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,35 +12,29 @@ pub(super) enum Tag {
     RejectedInput,
     /// A node rejects a client operation.
     RejectedOperation,
-    /// A call of a client returns an error.
-    FailedCall,
+    /// A call of a client returns an error of this kind.
+    FailedCall(Option<Point>),
     /// A state machine executes a client operation.
     Execution,
     /// A node tells its state machine to install the snapshot at this index.
     Install(u64),
     /// A node has another state after a restart than before.
     RestoredState,
+    /// A routine step, such as a finished snapshot, a compaction or a new connection.
+    Housekeeping,
+    /// A leader releases a read before it has committed an entry of its term.
+    EarlyRead,
+    /// A fault as its schedule has planned it. `is_request` is set for a request of an operator.
+    Plan {
+        is_request: bool,
+    },
+    /// An operator makes a request after healing.
+    Upkeep,
+    /// The notice that a fault has found nothing to hit.
+    Missed,
 }
 
 impl Tag {
-    /// Classifies the `text` of a node's output.
-    pub(super) fn of_output(text: &str) -> Self {
-        if text.starts_with(REJECTS) {
-            Self::Rejection
-        } else if text.starts_with("executes operation") {
-            Self::Execution
-        } else if text.contains(TO_INSTALL) {
-            numbers_after(text, "index").into_iter().max().map_or(Self::Plain, Self::Install)
-        } else {
-            Self::Plain
-        }
-    }
-
-    /// Classifies the `text` of a note about a client's call.
-    pub(super) fn of_call(text: &str) -> Self {
-        if text.contains(" fails: ") { Self::FailedCall } else { Self::Plain }
-    }
-
     pub(super) const fn installed_index(self) -> Option<u64> {
         match self {
             Self::Install(index) => Some(index),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    explain::evidence::{Evidence, Message, steps::REJECTS},
+    explain::evidence::{Evidence, Message, NodeOutput},
     units::Ns,
 };
 
@@ -77,11 +77,11 @@ impl Traffic {
                     delivery = Some((*peer, *n));
                 }
                 Evidence::Input { .. } | Evidence::Request { .. } => delivery = None,
-                Evidence::Output { text, .. } => {
+                Evidence::Output { output: NodeOutput::Rejected { why }, .. } => {
                     let arrival =
                         delivery.and_then(|link| self.0.get_mut(&link)?.arrived.last_mut());
-                    if let Some((arrival, error)) = arrival.zip(text.strip_prefix(REJECTS)) {
-                        arrival.error = Some(error.trim().to_owned());
+                    if let Some(arrival) = arrival {
+                        arrival.error = Some(format!("({why})"));
                     }
                 }
                 _ => {}

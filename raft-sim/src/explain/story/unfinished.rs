@@ -9,7 +9,6 @@ use super::{
     actions::{Action, Kind},
     flaws::is_majority,
     history::{Dated, History, Role},
-    mentions::nodes_in,
     requests,
     traffic::Transit,
     words,
@@ -102,7 +101,7 @@ fn onset_of<'a>(history: &'a History<'_>, n: u64, field: Field) -> Option<&'a Da
     let mut onset = changes.next().filter(|last| last.value.meaning != Meaning::Usual)?;
 
     for earlier in changes {
-        if !is_same_condition(field, earlier.value.meaning, onset.value.meaning) {
+        if !is_same_condition(field, &earlier.value.meaning, &onset.value.meaning) {
             break;
         }
         onset = earlier;
@@ -112,10 +111,10 @@ fn onset_of<'a>(history: &'a History<'_>, n: u64, field: Field) -> Option<&'a Da
 
 /// Returns whether a change of `field` continues its condition. That is the case if a count grows,
 /// or if a queue of requests was not empty `before`.
-fn is_same_condition(field: Field, before: Meaning, after: Meaning) -> bool {
+fn is_same_condition(field: Field, before: &Meaning, after: &Meaning) -> bool {
     match field {
         Field::PendingOperatorRequests | Field::PendingProposals | Field::PendingReads => {
-            before != Meaning::Usual
+            *before != Meaning::Usual
         }
         _ => before.number().zip(after.number()).is_some_and(|(before, after)| before < after),
     }
@@ -211,7 +210,7 @@ fn unfit_leader(history: &History<'_>, leader: u64, nodes: &[u64]) -> Option<Unf
 
 fn stuck_replication(history: &History<'_>, leader: u64, peer: u64) -> Option<Unfinished> {
     let onset = onset_of(history, leader, Field::Replication(peer))?;
-    let is_stuck = onset.value.meaning != Meaning::Replicating && is_old(history, onset.at);
+    let is_stuck = onset.value.meaning != Meaning::REPLICATING && is_old(history, onset.at);
 
     let text = format!(
         "since {}, the replication from n{leader} to n{peer} has been {}",
@@ -225,7 +224,7 @@ fn unnoticed_removal(history: &History<'_>, leader: u64, n: u64) -> Option<Unfin
     let end = history.timeline.end;
     let is_listed_by = |node: u64| {
         let lists = [Field::Voters, Field::OutgoingVoters, Field::Learners];
-        lists.iter().any(|list| nodes_in(history.field(node, *list, end)).contains(&n))
+        lists.iter().any(|list| history.meaning(node, *list, end).nodes().contains(&n))
     };
     if is_listed_by(leader) || !is_listed_by(n) || knows_its_removal(history, n) {
         return None;

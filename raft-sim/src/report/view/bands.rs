@@ -4,9 +4,9 @@ use serde::Serialize;
 
 use super::field;
 use crate::{
+    explain::evidence,
     outcome::Line,
     story::{Explanation, faults::Effect, words},
-    trace::note::Note,
     units::Ns,
 };
 
@@ -61,7 +61,7 @@ fn script_partition_at(lines: &[Line], position: usize) -> Option<Band> {
 
     let heals = |at: &usize| match blocked_links(*at) {
         Some(later) => links.iter().any(|link| !later.contains(link)),
-        None => Note::all_in(&lines[*at]).any(|note| note == Note::Healing),
+        None => evidence::of_kind(&lines[*at].rest, "healing").count() > 0,
     };
     let to = (position + 1..lines.len()).find(heals).unwrap_or(lines.len());
     Some(Band { from: position, to, text, ..Band::default() })

@@ -10,16 +10,17 @@ use quick_xml::escape::partial_escape;
 use raft_json::{Value, json};
 
 use crate::{
+    explain::evidence::{self, Evidence},
     oracle::Rule,
     outcome::Line,
     schedule::Schedule,
     story::{
         self, Detail, Explanation,
-        cluster::{NodeNow, notes},
+        cluster::NodeNow,
         faults::{self, Effect},
         words,
     },
-    trace::{note::Note, record::Trace},
+    trace::record::Trace,
 };
 
 const PAGE: &str = include_str!("page.html");
@@ -200,13 +201,17 @@ fn indexes(line: &Line) -> String {
 /// that sent the message that `line` delivers.
 fn is_heartbeat(line: &Line, sender: Option<&Line>) -> bool {
     let delivers_heartbeat = |line: &Line| field(line, "kind") == Some("heartbeat");
+    let effects = || {
+        evidence::of(&line.rest)
+            .filter(|fact| fact.is_basic() && !matches!(fact, Evidence::Time { .. }))
+    };
     let only_sends = |wanted: &str| {
-        Note::all_in(line).all(|note| matches!(note, Note::Send { kind, .. } if kind == wanted))
+        effects().all(|fact| matches!(fact, Evidence::Send { kind, .. } if kind == wanted))
     };
     match line.ev.as_ref() {
         "timer" => only_sends("heartbeat"),
         "deliver" if delivers_heartbeat(line) => only_sends("append-reply"),
-        "deliver" => sender.is_some_and(delivers_heartbeat) && notes(line).next().is_none(),
+        "deliver" => sender.is_some_and(delivers_heartbeat) && effects().next().is_none(),
         _ => false,
     }
 }

@@ -13,6 +13,7 @@ use super::{
     links::{Links, Origin, Sender},
     rejection::Rejection,
 };
+use crate::engine::Decision;
 use crate::{
     Error,
     engine::network::{Network, routed::Route},
@@ -58,6 +59,10 @@ impl Context<'_> {
             frame = route.wrap(&frame);
         }
         self.links.send(self.now, self.network, to, Origin { route: self.route, sender }, frame);
+    }
+
+    pub(super) fn decide(&mut self, decision: &Decision) {
+        self.links.decisions.add(None, decision);
     }
 
     pub(super) fn timed_out(&self) -> Error {

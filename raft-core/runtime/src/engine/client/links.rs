@@ -17,6 +17,7 @@ use raft_core::{
 };
 
 use super::search::Search;
+use crate::engine::decision::Decisions;
 use crate::{
     Error,
     engine::{
@@ -125,6 +126,7 @@ pub(super) struct Links {
     /// The server in this process, which needs no connection.
     local: Option<NodeId>,
     pub(super) local_requests: Vec<Vec<u8>>,
+    pub(super) decisions: Decisions,
     links: BTreeMap<NodeId, Link>,
     connections: BTreeMap<ConnectionId, Target>,
     /// The index of the newest configuration whose address book has been adopted.
@@ -160,6 +162,7 @@ impl Links {
             greeting: Greeting { hello, extension },
             local,
             local_requests: Vec::new(),
+            decisions: Decisions::new(settings.keeps_decisions),
             links: BTreeMap::new(),
             connections: BTreeMap::new(),
             book_index: LogIndex::ZERO,

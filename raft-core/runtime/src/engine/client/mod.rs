@@ -158,6 +158,10 @@ impl Client {
         self.named.end_all(outcome);
     }
 
+    pub(super) fn take_decision(&mut self) -> Option<super::Decided> {
+        self.links.decisions.take()
+    }
+
     pub(super) fn take_local_requests(&mut self) -> Vec<Vec<u8>> {
         std::mem::take(&mut self.links.local_requests)
     }

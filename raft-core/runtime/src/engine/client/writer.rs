@@ -24,6 +24,7 @@ use super::{
     sessions::{Part, Purpose, Session, Sessions, Waiter},
     watches::{Registration, Watches},
 };
+use crate::engine::Decision;
 use crate::{
     Error, Replicated, Result, boundary,
     request::{
@@ -439,12 +440,18 @@ impl<M: Replicated> Writer<M> {
         }
     }
 
-    fn on_action(&mut self, context: &Context<'_>, slot: usize, action: SessionAction<M, Waiter>) {
+    fn on_action(
+        &mut self,
+        context: &mut Context<'_>,
+        slot: usize,
+        action: SessionAction<M, Waiter>,
+    ) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         session.used_at = context.now;
 
         match action {
             SessionAction::Opened(id) => {
+                context.decide(&Decision::SessionBegun { session: id });
                 if let Purpose::Explicit { opened, .. } = &mut session.purpose
                     && let Some(opened) = opened.take()
                 {
@@ -468,7 +475,11 @@ impl<M: Replicated> Writer<M> {
                     self.watches.on_fired(key);
                 }
             }
-            SessionAction::Ended(reason) => self.on_ended(context, slot, reason),
+            SessionAction::Ended(reason) => {
+                context
+                    .decide(&Decision::SessionOver { session: session.client.session(), reason });
+                self.on_ended(context, slot, reason);
+            }
             SessionAction::Send { .. } => {}
         }
     }

@@ -44,6 +44,7 @@ use super::{
     network::{Failure, comparison::ComparisonMessage},
     settings::Checks,
 };
+use crate::engine::Decision;
 use crate::{Result, request::command::CommandReply, store::Storage};
 
 /// The sender of a request, to which the response must go.
@@ -82,7 +83,7 @@ pub(super) enum GroupOutput {
     Run(Work),
     /// Creates work that needs the host's log.
     RunOnLog(Box<dyn FnOnce(Arc<Mutex<Storage>>) -> Work + Send>),
-    Log(Level, String),
+    Decided(Option<Level>, Box<Decision>),
     /// The digests of the state, which the host stores for a comparison after the next start.
     State(Bytes),
     /// The replicated address book, at the start and after each change.
@@ -258,4 +259,10 @@ pub(super) trait Group: Any + Send {
 
     /// Shuts the node down, and returns the final response for each caller that still waits.
     fn end(&mut self, now: Instant) -> Vec<(Caller, Vec<u8>)>;
+}
+
+impl GroupOutput {
+    fn decided(decision: Decision) -> Self {
+        Self::Decided(decision.level(), Box::new(decision))
+    }
 }

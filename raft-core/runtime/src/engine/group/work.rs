@@ -19,6 +19,7 @@ use super::{
     snapshot_builder::{Base, Source},
     state_checks::{FinalState, check_loaded, check_types},
 };
+use crate::engine::Decision;
 use crate::{
     Error, Result,
     boundary::{Panic, contain},
@@ -79,7 +80,7 @@ pub(super) enum Done<F: Format> {
     File {
         fact: Option<Fact<F, Requester>>,
         response: Option<(Requester, u64, Operated)>,
-        warning: Option<String>,
+        warning: Option<Decision>,
     },
 }
 
@@ -290,36 +291,38 @@ pub(super) fn run_file_task<F: Format>(
             response = Some((caller, number, reply));
         }
         FileTask::Remove(name) => {
-            warning = files.remove(&name).err().map(|error| error.to_string())
+            warning = files
+                .remove(&name)
+                .err()
+                .map(|error| Decision::SnapshotNotRemoved { error: error.into() })
         }
     }
 
     Done::File { fact, response, warning }
 }
 
-/// Writes a snapshot or the export of a database. Returns the line for the log if that fails.
+/// Writes a snapshot or the export of a database. Returns the warning if that fails.
 fn write_snapshot(
     files: &Snapshots,
     file: SnapshotFile,
     image: &mut dyn Iterator<Item = Bytes>,
     is_export: bool,
-) -> Result<(), String> {
+) -> Result<(), Decision> {
     // The export of a database only feeds transfers, which verify its digest.
     let lifetime = if is_export { Lifetime::UntilRestart } else { Lifetime::Durable };
-    let cause = match contain(|| files.write(file, image, lifetime)) {
-        Ok(Ok(())) => return Ok(()),
-        Ok(Err(error)) => error.to_string(),
-        Err(panic) => format!("the state machine panicked: {panic}"),
-    };
-
-    let consequence =
-        if is_export { "a member that needs it must wait" } else { "the log keeps growing" };
-    Err(format!("cannot write a snapshot, so {consequence}: {cause}"))
+    match contain(|| files.write(file, image, lifetime)) {
+        Ok(Ok(())) => Ok(()),
+        Ok(Err(error)) => Err(Decision::SnapshotNotWritten { is_export, error: error.into() }),
+        Err(panic) => Err(Decision::SnapshotPanicked { is_export, panic: panic.to_string() }),
+    }
 }
 
-/// Does the work of a snapshot transfer. Returns its report, and the line for the log if it has failed.
-fn transfer(files: &mut Snapshots, work: FileWork) -> (Option<FileReport>, Option<String>) {
-    let result = files.transfer(&work);
-    let warning = result.as_ref().err().map(|error| format!("a snapshot transfer failed: {error}"));
-    (work.report(result.ok()), warning)
+/// Does the work of a snapshot transfer. Returns its report, and the warning if it has failed.
+fn transfer(files: &mut Snapshots, work: FileWork) -> (Option<FileReport>, Option<Decision>) {
+    match files.transfer(&work) {
+        Ok(bytes) => (work.report(Some(bytes)), None),
+        Err(error) => {
+            (work.report(None), Some(Decision::SnapshotTransferFailed { error: error.into() }))
+        }
+    }
 }

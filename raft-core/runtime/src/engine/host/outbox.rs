@@ -1,13 +1,10 @@
 //! The actions and responses that a host has produced, and the count of its unfinished work.
 
-use std::{
-    collections::{BTreeSet, VecDeque},
-    mem,
-};
+use std::{collections::VecDeque, mem};
 
 use raft_core::Instant;
 
-use crate::engine::{Action, Defence, Level, Work};
+use crate::engine::{Action, Decided, Decision, Level, Work, decision::Decisions};
 
 const RARE_WARNING_INTERVAL_NS: u64 = 1_000_000_000;
 
@@ -16,33 +13,63 @@ pub(super) struct Outbox {
     actions: VecDeque<Action>,
     work_in_flight: usize,
     next_rare_warning: Instant,
-    defences: BTreeSet<Defence>,
+    decisions: Decisions,
     /// The encoded responses to the requests of this process that have not used a loopback.
     local_responses: Vec<Vec<u8>>,
 }
 
 impl Outbox {
-    pub(super) fn log(&mut self, level: Level, line: String) {
-        self.actions.push_back(Action::Log(level, line));
+    pub(super) fn new(has_listener: bool) -> Self {
+        Self { decisions: Decisions::new(has_listener), ..Self::default() }
+    }
+
+    /// Reports a decision of the host or of its main group.
+    pub(super) fn decide(&mut self, decision: Decision) {
+        self.decide_at(decision.level(), None, decision);
+    }
+
+    /// Reports a decision about the named `group`.
+    pub(super) fn decide_in(&mut self, group: &str, decision: Decision) {
+        self.decide_at(decision.level(), Some(group), decision);
+    }
+
+    /// Reports a decision, and logs it at `level` instead of its usual one.
+    pub(super) fn decide_at(
+        &mut self,
+        level: Option<Level>,
+        group: Option<&str>,
+        decision: Decision,
+    ) {
+        self.decisions.add(group, &decision);
+        if let Some(level) = level {
+            let decided = Decided { group: group.map(Into::into), decision };
+            self.actions.push_back(Action::Log(level, Box::new(decided)));
+        }
+    }
+
+    /// Reports a decision, and logs it only if it `is_notable`.
+    pub(super) fn decide_quietly(&mut self, decision: Decision, is_notable: bool) {
+        self.decide_at(decision.level().filter(|_| is_notable), None, decision);
     }
 
     /// Logs a warning that thousands of groups may give together. Only one per second keeps its level.
-    pub(super) fn warn_rarely(&mut self, now: Instant, line: String) {
+    pub(super) fn warn_rarely(&mut self, now: Instant, decision: Decision) {
         if now < self.next_rare_warning {
-            self.log(Level::Debug, line);
+            self.decide_at(Some(Level::Debug), None, decision);
             return;
         }
 
         self.next_rare_warning = now.plus(RARE_WARNING_INTERVAL_NS);
-        self.log(Level::Warn, line);
+        self.decide(decision);
     }
 
-    pub(super) fn note(&mut self, defence: Defence) {
-        self.defences.insert(defence);
+    /// Returns whether anything takes the decisions that are not logged.
+    pub(super) const fn has_listener(&self) -> bool {
+        self.decisions.has_listener()
     }
 
-    pub(super) fn take_defence(&mut self) -> Option<Defence> {
-        self.defences.pop_first()
+    pub(super) fn take_decision(&mut self) -> Option<Decided> {
+        self.decisions.take()
     }
 
     pub(super) fn run(&mut self, work: Work) {

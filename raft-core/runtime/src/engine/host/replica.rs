@@ -18,10 +18,11 @@ use super::{
     repair::lost_writes::Reminders,
     services::Services,
 };
+use crate::engine::Decision;
 use crate::{
     Result,
     engine::{
-        Defence, Level, Observer,
+        Level, Observer,
         group::{Caller, Group, GroupOutput},
         network::{
             Failure,
@@ -57,7 +58,7 @@ pub(super) struct HostedReplica {
 pub(super) enum Notice {
     /// The replica has started a save or another job, whose result the owner must pass back.
     JobStarted,
-    Log(Level, String),
+    Decided(Option<Level>, Box<Decision>),
     Addresses(Arc<Book>),
     /// The digests of the state, for the owner to save.
     State(Bytes),
@@ -251,7 +252,7 @@ impl HostedReplica {
                 }
             },
 
-            GroupOutput::Log(level, line) => return Some(Notice::Log(level, line)),
+            GroupOutput::Decided(level, decision) => return Some(Notice::Decided(level, decision)),
             GroupOutput::Addresses(book) => return Some(Notice::Addresses(book)),
             GroupOutput::State(_) if services.disk.is_low() => {}
             GroupOutput::State(state) => return Some(Notice::State(state)),
@@ -376,11 +377,9 @@ impl HostedReplica {
         successors.retain(|id| node.peers().any(|peer| peer.peer == *id && lag.is_ahead(&peer)));
         let successor = self.transfer_to_any(services.now, successors)?;
 
-        let subject =
-            if is_named(self.id) { "the leadership of a named group" } else { "leadership" };
-        let line = format!("this node hands {subject} over to {successor}, because {lag}");
-        services.outbox.note(Defence::LeaderSlow);
-        services.outbox.warn_rarely(services.now, line);
+        let is_named = is_named(self.id);
+        let decision = Decision::LeaderSlow { successor, is_named, lag: lag.to_string() };
+        services.outbox.warn_rarely(services.now, decision);
         Some(successor)
     }
 

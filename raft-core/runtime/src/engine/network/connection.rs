@@ -55,7 +55,7 @@ pub(in crate::engine) struct Watchdog {
 
 /// The category of a [`Failure`], by which it is counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::engine) enum FailureKind {
+pub enum FailureKind {
     /// The connection was closed or could not be established, which is ordinary.
     Ended,
     /// The other side does not follow the protocol.
@@ -452,6 +452,10 @@ impl Connection {
 
         let end = HEADER_BYTES + length;
         Ok((self.input.len() >= end).then(|| self.input.split_to(end)))
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.phase == Phase::Open
     }
 
     /// Returns when the connection is to be closed unless something happens, and why.

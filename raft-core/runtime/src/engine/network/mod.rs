@@ -20,7 +20,8 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use raft_core::{Instant, NodeId};
 
-pub(super) use self::connection::{Failure, FailureKind, Incoming, Owner, Watchdog};
+pub use self::connection::FailureKind;
+pub(super) use self::connection::{Failure, Incoming, Owner, Watchdog};
 use self::{
     admission::Room,
     connection::Connection,
@@ -53,6 +54,8 @@ pub(super) struct Closed {
     pub(super) owner: Owner,
     pub(super) address: String,
     pub(super) failure: Failure,
+    /// Whether the handshake was complete.
+    pub(super) was_open: bool,
 }
 
 pub(super) struct Network {
@@ -421,11 +424,12 @@ impl Network {
         self.timers.remove(&(connection.timer, id));
         self.memory.remove(id, connection.counted);
 
+        let was_open = connection.is_open();
         let Connection { owner, address, admission, .. } = connection;
         if let Some(admission) = admission {
             admission.end(&mut self.reservations);
         }
-        self.closed.push_back(Closed { connection: id, owner, address, failure });
+        self.closed.push_back(Closed { connection: id, owner, address, failure, was_open });
         true
     }
 

@@ -14,7 +14,7 @@ pub(super) use self::{
     storage::{Storage, Written},
     transport::Transport,
 };
-use crate::explain::evidence::plain;
+use crate::evidence::plain;
 
 /// Describes the fields in which `found` differs from `expected`.
 fn difference(expected: &impl Debug, found: &impl Debug) -> String {

@@ -9,7 +9,7 @@ use raft_core::{
 
 use super::difference;
 use crate::{
-    explain::evidence::nodes,
+    evidence::nodes,
     oracle::{About, Check, Defect},
 };
 

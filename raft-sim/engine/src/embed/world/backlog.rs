@@ -46,7 +46,9 @@ impl World<'_> {
         self.backlog = Some(Backlog { server, writes, snapshot_entries });
 
         self.begin_event("driver", node);
-        self.note(|| format!("{node} stops for {writes} writes, and the other members restart"));
+        self.note(node, || {
+            format!("{node} stops for {writes} writes, and the other members restart")
+        });
         self.servers[server].is_held = true;
         for member in members {
             self.crash(server_of(member.0), false, 0);

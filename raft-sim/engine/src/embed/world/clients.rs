@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use raft_core::{LogIndex, Role};
 
 use super::{Event, Phase, World, choose};
+use crate::evidence::Evidence;
+use crate::evidence::OperationStep;
 use crate::{
     embed::{
         Activity, Reply, Request,
@@ -93,7 +95,10 @@ impl World<'_> {
 
     pub(super) fn note_request(&mut self, index: usize, id: u64, text: impl FnOnce() -> String) {
         let node = self.servers[index].id;
-        self.watch.note(|| format!("call {id} operation {id} at {node}: {}", text()));
+        self.watch.note(|| {
+            let step = OperationStep::Called { caller: format!("at {node},"), request: text() };
+            Evidence::Operation { op: id, step }
+        });
     }
 
     pub(super) fn submit(
@@ -130,10 +135,17 @@ impl World<'_> {
 
         self.watch.digest.word((id << 1) | u64::from(is_done));
         if !is_inspection {
-            self.note_request(index, id, || match answer {
-                Answer::Done(result) => format!("the driver replies {}", quoted(result)),
-                Answer::NoEffect => "the driver replies that it has no effect".to_owned(),
-                Answer::Unknown => "the driver replies that its outcome is unknown".to_owned(),
+            self.watch.note(|| {
+                let failed =
+                    |error: &str| OperationStep::Failed { error: error.to_owned(), point: None };
+                let step = match answer {
+                    Answer::Done(result) => {
+                        OperationStep::Succeeded { result: Some(quoted(result)), index: None }
+                    }
+                    Answer::NoEffect => failed("the driver replies that it has no effect"),
+                    Answer::Unknown => failed("the driver replies that its outcome is unknown"),
+                };
+                Evidence::Operation { op: id, step }
             });
         } else if is_done {
             self.count(Point::LocalRead);

@@ -1,9 +1,10 @@
 //! Injects the timed and the triggered faults of a schedule.
 
 use super::{Event, Phase, World, choose, server_of};
+use crate::evidence::Evidence;
 use crate::{
     embed::Activity,
-    explain::evidence::Obstacle,
+    evidence::Obstacle,
     fs::Failure,
     schedule::{
         Fault, Operation, TimedFault,
@@ -36,7 +37,7 @@ impl World<'_> {
         if let Some((axis, is_applied)) = outcome {
             self.faults.count(axis, is_applied);
             if !is_applied {
-                self.note(|| "this is not possible at the moment, so nothing happens".to_owned());
+                self.watch.note(|| Evidence::FaultMissed {});
             }
         }
     }
@@ -144,7 +145,7 @@ impl World<'_> {
         let TriggeredFault { moment, strike, for_ns, .. } = fault;
         let node = self.servers[server].id;
         self.begin_event("strike", node);
-        self.watch.note(|| format!("{strike:?} strikes {node} at the moment {moment:?}"));
+        self.watch.note(|| Evidence::Strike { n: node.0, strike, moment });
 
         let (axis, is_applied) = match strike {
             Strike::Kill => (AxisId::Crash, self.crash(server, false, for_ns)),

@@ -97,7 +97,7 @@ impl World<'_> {
         self.stats.driver.damaged_frames += 1;
         if self.stats.driver.damaged_frames == 1 {
             self.begin_event("driver", self.servers[usize::from(flight.to)].id);
-            self.note(|| {
+            self.note(self.servers[usize::from(flight.to)].id, || {
                 "from now on, some frames arrive truncated or with a flipped bit".to_owned()
             });
         }

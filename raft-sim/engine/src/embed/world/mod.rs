@@ -22,6 +22,7 @@ use super::{
     judge::{Ledger, Transport, Written},
     model::AnyModel,
 };
+use crate::oracle::About;
 use crate::{
     fault::fates::Fates,
     oracle::{Check, Defect, OracleSetup, Oracles, Rule, coverage::Point},
@@ -221,8 +222,8 @@ impl World<'_> {
     }
 
     /// Adds a sentence to the trace and to explanations.
-    fn note(&mut self, text: impl FnOnce() -> String) {
-        self.watch.note(|| format!("runtime: {}", text()));
+    fn note(&mut self, node: NodeId, text: impl FnOnce() -> String) {
+        self.watch.note(|| text().about(&[&node]));
     }
 
     /// Records a check for `defect`, or for another defect of a driver.

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use raft_core::{ConfigAction, ConfigChange, LogIndex, NodeId, Role, driver::NodeState};
 
 use super::{World, choose, server_of};
+use crate::evidence::Evidence;
 use crate::{
     embed::{Activity, Request},
-    explain::evidence::plain,
+    evidence::plain,
     oracle::{Observation, coverage::Point},
     schedule::Operation,
 };
@@ -163,7 +164,7 @@ impl World<'_> {
             && let Some((file, at)) = self.servers[index].disk.flip_settled_bit(word)
         {
             let place = format!("byte {at} of `{file}`");
-            self.note(|| format!("the disk of {node} flips a bit in {place}"));
+            self.note(node, || format!("the disk of {node} flips a bit in {place}"));
             self.servers[index].is_corrupt = true;
             self.servers[index].history.flipped = Some(place);
             self.stats.driver.corrupt_files += 1;
@@ -188,7 +189,7 @@ impl World<'_> {
         self.servers[index].is_held = true;
         self.operator.wiped = Some(index);
         self.watch.see(Observation::DiskLost { node });
-        self.note(|| format!("{node} has lost its data"));
+        self.watch.note(|| Evidence::Wiped { n: node.0, next: None });
     }
 
     /// Takes the next step in the replacement of a wiped disk: removal, restart or addition.

@@ -3,6 +3,7 @@
 use raft_core::{NodeId, driver::NodeState};
 
 use super::{World, server_of};
+use crate::evidence::Evidence;
 use crate::{
     embed::{Activity, judge::Duties},
     oracle::{About, Check, Defect, Details},
@@ -47,7 +48,7 @@ impl Phase {
 impl World<'_> {
     pub(super) fn heal(&mut self) {
         self.begin_event("phase", NodeId(0));
-        self.watch.note(|| "Chaos ends; the faults are healed".to_owned());
+        self.watch.note(|| Evidence::Healing {});
         self.phase = Phase::Write(None);
 
         let election_ns = self.election_ns();
@@ -154,7 +155,7 @@ impl World<'_> {
     fn report_stall(&mut self) {
         let since = self.healed_at;
         let stalled = |defect: Defect, text: &str| {
-            defect.at(None, Details::quote(format!("{text}; {}", self.describe_nodes())))
+            defect.at(None, format!("{text}; {}", self.describe_nodes()).about(&[]))
         };
         let goal = match &self.phase {
             Phase::Write(_) => {

@@ -15,7 +15,7 @@ use crate::{
         state::{Clock, Deed, State},
         tap::{Recorder, Tuning},
     },
-    explain::evidence::{Evidence, Topic},
+    evidence::{Evidence, NodeOutput},
     fault::fates::Fates,
     fs::{Disk, choices},
     oracle::{About, Defect, coverage::Point},
@@ -295,8 +295,9 @@ impl World<'_> {
     fn record_files(&mut self, index: usize) {
         let Server { id, disk, .. } = &self.servers[index];
         self.watch.record_evidence(|| {
-            let text = disk.take_journal().join(", ");
-            (!text.is_empty()).then_some(Evidence::Output { n: id.0, topic: Topic::Files, text })
+            let journal = disk.take_journal();
+            (!journal.is_empty())
+                .then_some(Evidence::Output { n: id.0, output: NodeOutput::Files(journal) })
         });
     }
 
@@ -338,7 +339,7 @@ impl World<'_> {
         let (_, check) = defect.check(id, problem.map(|text| (text + &history).about(&[&id])));
         self.record(defect, check);
         if self.watch.violation.is_none() {
-            self.note(|| format!("the process of {id} exits"));
+            self.note(id, || format!("the process of {id} exits"));
             if is_corrupt {
                 self.discard_disk(index);
             } else {
@@ -376,8 +377,11 @@ impl World<'_> {
         let server = &mut self.servers[index];
         let unsynced = server.disk.unsynced();
         self.watch.record_evidence(|| {
-            let text = format!("has not synced, when it stops: {}", unsynced.as_ref()?);
-            Some(Evidence::Output { n: id.0, topic: Topic::Files, text })
+            let changes = Some(unsynced.clone()?);
+            Some(Evidence::Output {
+                n: id.0,
+                output: NodeOutput::Unsynced { when: "when it stops".to_owned(), changes },
+            })
         });
         let has_lost_writes = is_power_loss && server.disk.power_loss(word);
         if has_lost_writes {
@@ -400,7 +404,7 @@ impl World<'_> {
         };
 
         let (id, lost) = (server.id, u64::from(has_lost_writes));
-        self.watch.note(|| format!("{id} is down; {lost} writes lost"));
+        self.watch.note(|| Evidence::Down { n: id.0, has_lost_writes });
         self.watch.see(replica.crashed(is_power_loss, lost));
     }
 }

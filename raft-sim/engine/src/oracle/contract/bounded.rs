@@ -6,7 +6,7 @@
 use raft_core::NodeId;
 
 use crate::{
-    oracle::{Check, Details, Rule, broken},
+    oracle::{About, Check, Rule, broken},
     process::view::Loads,
 };
 
@@ -60,10 +60,9 @@ fn report_excess(node: NodeId, loads: &Loads) -> Check {
     match queues.iter().find(|(_, (size, limit))| size > limit) {
         Some((queue, (size, limit))) => broken(
             Rule::Bounded,
+            queue,
             node,
-            Details::quote(format!(
-                "too many {queue}: {node} has {size}, and its limit is {limit}"
-            )),
+            format!("too many {queue}: {node} has {size}, and its limit is {limit}").about(&[]),
         ),
         None => Ok(()),
     }

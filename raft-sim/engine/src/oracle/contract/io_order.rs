@@ -130,7 +130,7 @@ pub(crate) fn on_write_with_snapshot(
 
 pub(crate) fn impossible_write(cluster: &impl Cluster, n: usize, why: &str) -> Check {
     let id = cluster.node(n).id;
-    Defect::WriteRejectedByDisk.at(id, Details::quote(format!("at {id}, {why}")))
+    Defect::WriteRejectedByDisk.at(id, Details::quote(why).within(|why| format!("at {id}, {why}")))
 }
 
 pub(crate) fn apply_during_install(

@@ -25,11 +25,9 @@ impl Pure {
     pub(crate) fn on_differed(&mut self, node: NodeId, difference: &str) -> Check {
         self.checks += 1;
         broken(
-            Rule::Pure,
+            Rule::Pure, "second-instance",
             node,
-            Details::quote(format!(
-                "a second instance of {node} received the same inputs, but differs in {difference}"
-            )),
+            Details::quote(difference).within(|difference| format!("a second instance of {node} received the same inputs, but differs in {difference}")),
         )
     }
 }

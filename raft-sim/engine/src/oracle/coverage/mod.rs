@@ -20,9 +20,9 @@ pub(super) use watch::Coverage;
 macro_rules! points {
     ($($(#[$doc:meta])* $variant:ident => $name:literal,)+) => {
         /// A coverage point: a state that some bug needs, and that a fuzz campaign should reach.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
         #[non_exhaustive]
-        pub enum Point { $($(#[$doc])* $variant,)+ }
+        pub enum Point { $($(#[$doc])* #[serde(rename = $name)] $variant,)+ }
 
         impl Point {
             /// Every coverage point, in the order in which their counts are reported.
@@ -408,6 +408,94 @@ points! {
     HelpAddLearner => "help-add-learner",
     /// One leader committed the first commands of a batch, and a later leader the others.
     BatchCut => "batch-cut-by-leader-change",
+    /// A server warned that its limit on entries exceeded what a frame can carry.
+    EntryLimitIgnored => "entry-limit-ignored",
+    /// A server stopped recording, because its log had corrupt entries.
+    RecordingSuspended => "recording-suspended",
+    /// A server created a cluster, by itself or for an operator.
+    ClusterCreated => "cluster-created",
+    /// An empty server found a cluster, and began to join it.
+    JoinBegun => "join-begun",
+    /// A server with data was told to join.
+    JoinUnneeded => "join-unneeded",
+    /// A restarted server continued to join.
+    JoinResumed => "join-resumed",
+    /// A joining server learned that it was a learner.
+    JoinedAsLearner => "joined-as-learner",
+    /// A joining server learned that it was a voter.
+    JoinedAsVoter => "joined-as-voter",
+    /// A server that had been removed while it was down asked to be added again.
+    ReturnBegun => "return-begun",
+    /// A server began a graceful shutdown.
+    RetirementBegun => "retirement-begun",
+    /// A server stopped with an error.
+    StoppedWithError => "stopped-with-error",
+    /// A leader proposed the timeouts with which all voters were configured.
+    TimeoutsAdopted => "timeouts-adopted",
+    /// A server warned that its command line listed servers that were not members.
+    PeersIgnored => "peers-ignored",
+    /// A server completed its handshake with a peer.
+    PeerConnected => "peer-connected",
+    /// A server lost its connection with a peer.
+    PeerDisconnected => "peer-disconnected",
+    /// A handle opened a session.
+    HandleOpenedSession => "handle-opened-session",
+    /// A session of a handle ended.
+    HandleLostSession => "handle-lost-session",
+    /// A replica logged its role, its members or its lifecycle.
+    StatusLogged => "status-logged",
+    /// A replica began an export of its state.
+    StateExported => "state-exported",
+    /// A replica stopped applying commands.
+    MachineStopped => "machine-stopped",
+    /// A replica could not decode a command, which had no effect.
+    CommandUnreadable => "command-unreadable",
+    /// A replica could not build, write or remove a snapshot.
+    SnapshotNotTaken => "snapshot-not-taken",
+    /// A file operation of a snapshot transfer failed.
+    SnapshotTransferFailed => "snapshot-transfer-failed",
+    /// A leader reported the result of a comparison of the replicas.
+    ComparisonEnded => "comparison-ended",
+    /// A replica learned that the states differed, or that they agreed again.
+    VerdictChanged => "verdict-changed",
+    /// A replica could not compute a digest, or stopped comparing automatically.
+    ComparisonImpossible => "comparison-impossible",
+    /// A server found room on its disk again.
+    DiskFreed => "disk-freed",
+    /// A server began to wait for its repair.
+    DamageFound => "damage-found",
+    /// An empty server had the leader treat its other disk as lost.
+    DiskCountsAsLost => "disk-counts-as-lost",
+    /// A damaged server learned which role to claim.
+    RoleLearned => "role-learned",
+    /// A server gave up its role, because it had been removed during its repair.
+    RemovedDuringRepair => "removed-during-repair",
+    /// A repaired server had its former role again.
+    RoleRegained => "role-regained",
+    /// A server learned that a peer was damaged.
+    PeerDamaged => "peer-damaged",
+    /// A leader allowed a damaged peer to set its files aside.
+    RebuildAllowed => "rebuild-allowed",
+    /// A leader began to remove the earlier disk of a claimant.
+    LostDiskRemoved => "lost-disk-removed",
+    /// A leader began to add a claimant as a learner.
+    NewDiskAdded => "new-disk-added",
+    /// A leader began to promote a claimant.
+    NewDiskPromoted => "new-disk-promoted",
+    /// A server learned that a peer was no longer damaged.
+    PeerRepaired => "peer-repaired",
+    /// A host sent a change of the catalogue to the leader.
+    CatalogueAsked => "catalogue-asked",
+    /// A host applied a change of a row of the catalogue.
+    CatalogueRead => "catalogue-read",
+    /// A host started a replica that it had loaded.
+    ReplicaStarted => "replica-started",
+    /// A replica reported that it still waited for its role or its data.
+    ReplicaDelayed => "replica-delayed",
+    /// A replica was removed while it joined.
+    ReplicaRemovedEarly => "replica-removed-early",
+    /// A replica stopped with an error.
+    ReplicaStopped => "replica-stopped",
 }
 
 /// The number of coverage points.

@@ -21,6 +21,12 @@ impl Point {
                 | Self::ReplicaBarred
                 | Self::OtherGenerationHeard
                 | Self::ClaimIgnored
+                | Self::CatalogueAsked
+                | Self::CatalogueRead
+                | Self::ReplicaStarted
+                | Self::ReplicaDelayed
+                | Self::ReplicaRemovedEarly
+                | Self::ReplicaStopped
         )
     }
 
@@ -46,6 +52,13 @@ impl Point {
             | Self::RepairDelayed
             | Self::RepairFailed
             | Self::RoleForgotten
+            | Self::DamageFound
+            | Self::RoleLearned
+            | Self::RemovedDuringRepair
+            | Self::RoleRegained
+            | Self::PeerDamaged
+            | Self::RebuildAllowed
+            | Self::PeerRepaired
             | Self::ReplicaRolledBack => Some(AxisId::Corruption),
             Self::StoppedForDiskError | Self::CallOutOfSpace | Self::DiskLow => {
                 Some(AxisId::StorePressure)

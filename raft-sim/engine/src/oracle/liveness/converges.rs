@@ -42,7 +42,7 @@ impl Convergence {
         if reached {
             return Ok(());
         }
-        Defect::NotConverged.at(None, Details::quote(missing))
+        Defect::NotConverged.at(None, missing.to_owned().about(&[]))
     }
 
     /// Checks that the final state of `node` equals that of the first member.
@@ -60,6 +60,7 @@ impl Convergence {
         let FinalState { node: other, applied: other_applied, machine: other_machine } = first;
         broken(
             Rule::Converges,
+            "final-state",
             node,
             format!(
                 "{node} ends with {applied} applied and digest {machine:016x}, {other} with \

@@ -7,7 +7,7 @@
 
 use raft_core::NodeId;
 
-use crate::oracle::{Check, Defect, Details, Phase, Rule, broken};
+use crate::oracle::{About, Check, Defect, Details, Phase};
 
 /// The `live` oracle.
 #[derive(Clone, Debug, Default)]
@@ -25,10 +25,10 @@ impl Liveness {
         recoverable: bool,
         missing: &str,
     ) -> Check {
-        let headline = match phase {
-            Phase::Settle => Defect::NoCommitAfterHealing.headline(),
-            Phase::Drain => Defect::OperationsPending.headline(),
-            Phase::FinalReads => "final reads were not answered",
+        let defect = match phase {
+            Phase::Settle => Defect::NoCommitAfterHealing,
+            Phase::Drain => Defect::OperationsPending,
+            Phase::FinalReads => Defect::FinalReadsPending,
             Phase::Chaos | Phase::Quiesce => return Ok(()),
         };
         if !reached && !recoverable {
@@ -39,13 +39,15 @@ impl Liveness {
         if reached {
             return Ok(());
         }
-        broken(Rule::Live, None, Details::quote(format!("{headline}: {missing}")))
+        defect.at(None, missing.to_owned().about(&[]))
     }
 
     /// Reports that `node` halted or failed to boot although its disk is intact.
     pub(crate) fn on_stopped(&mut self, node: NodeId, why: &str) -> Check {
         self.checks += 1;
-        broken(Rule::Live, node, Details::quote(format!("{node} stopped on an intact disk: {why}")))
+        let details = Details::quote(why)
+            .within(|why| format!("{node} {}: {why}", Defect::Stopped.headline()));
+        Defect::Stopped.report(Some(node), details)
     }
 }
 

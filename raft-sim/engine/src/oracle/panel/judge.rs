@@ -238,7 +238,8 @@ impl Oracles {
         node: Option<NodeId>,
         reason: Option<&str>,
     ) -> Check {
-        let check = reason.map_or(Ok(()), |reason| broken(rule, node, Details::quote(reason)));
+        let check =
+            reason.map_or(Ok(()), |reason| broken(rule, "external", node, Details::quote(reason)));
         self.adopt(rule, check)
     }
 
@@ -579,6 +580,7 @@ impl Oracles {
         if !mirror.memory.has(base) && self.is_on(Rule::SnapshotAgrees) {
             return broken(
                 Rule::SnapshotAgrees,
+                "log-base",
                 node,
                 format!(
                     "the log of {node} starts after {base}, but {node} has received no \

@@ -24,6 +24,7 @@ impl AppendOnly {
 
         broken(
             Rule::LeaderAppendOnly,
+            "rewrite",
             node,
             format!(
                 "leader {node} removed or rewrote its entries from index {from} on (its log \

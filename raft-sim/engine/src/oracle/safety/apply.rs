@@ -7,7 +7,7 @@
 use raft_core::{LogIndex, NodeId};
 
 use crate::{
-    explain::evidence::Topic,
+    evidence::Topic,
     oracle::{
         About, Check, Rule, broken,
         mirrors::{Mirrors, NODES_MAX},
@@ -94,7 +94,7 @@ impl Apply {
                  {before} for apply"
         )
         .about(&[&node, &index, &before, &Topic::Snapshot]);
-        broken(Rule::ApplyOnceInOrder, node, details)
+        broken(Rule::ApplyOnceInOrder, "install", node, details)
     }
 
     /// Records that the node at `slot` installed a snapshot at `index`.
@@ -118,6 +118,7 @@ impl Apply {
         if first != before.next() {
             return broken(
                 Rule::ApplyOnceInOrder,
+                "emit-gap",
                 node.id,
                 format!(
                     "{} emits entry {first} for apply, but the previous entry was {before}",
@@ -129,13 +130,14 @@ impl Apply {
         if last < first {
             let details = format!("{} emits the empty range {first} to {last} for apply", node.id)
                 .about(&[&node.id]);
-            return broken(Rule::ApplyOnceInOrder, node.id, details);
+            return broken(Rule::ApplyOnceInOrder, "emit-again", node.id, details);
         }
         self.emitted[slot] = last;
 
         if last > node.commit {
             return broken(
                 Rule::ApplyOnceInOrder,
+                "emit-uncommitted",
                 node.id,
                 format!(
                     "{} emits entry {last} for apply, which is above its commit index {}",
@@ -148,6 +150,7 @@ impl Apply {
         if self.durable_first && last > node.disk.last() {
             return broken(
                 Rule::ApplyOnceInOrder,
+                "emit-not-durable",
                 node.id,
                 format!(
                     "{} emits entry {last} for apply, but its disk is durable only up to {}",
@@ -176,6 +179,7 @@ impl Apply {
         if index != self.applied[slot].next() {
             return broken(
                 Rule::ApplyOnceInOrder,
+                "apply-gap",
                 node,
                 format!("{node} applied entry {index} directly after entry {}", self.applied[slot])
                     .about(&[&node, &index, &self.applied[slot]]),
@@ -186,6 +190,7 @@ impl Apply {
         let Some(link) = mirrors.committed.link(index) else {
             return broken(
                 Rule::ApplyOnceInOrder,
+                "apply-uncommitted",
                 node,
                 format!(
                     "{node} applied entry {index}, but no node has committed beyond index {}",
@@ -197,6 +202,7 @@ impl Apply {
         if link.hash != entry.hash || link.term != entry.position.term {
             return broken(
                 Rule::ApplyOnceInOrder,
+                "other-entry",
                 node,
                 format!(
                     "{node} applied an entry of term {} at {index} that is not the committed one \
@@ -224,6 +230,7 @@ impl Apply {
                 let part = if first.hash == hash { "state" } else { "entry" };
                 broken(
                     Rule::ApplyOnceInOrder,
+                    "other-state",
                     node,
                     format!(
                         "{node} applied index {index}, and its {part} differs from an earlier \

@@ -41,6 +41,7 @@ impl Committed {
             }
             CommitStep::Conflict { index } => broken(
                 Rule::CommittedImmutable,
+                "other-entry",
                 node,
                 format!(
                     "{node} committed up to {commit}, but at or below {index} its log differs \
@@ -51,6 +52,7 @@ impl Committed {
             ),
             CommitStep::BeyondLog => broken(
                 Rule::CommittedImmutable,
+                "beyond-log",
                 node,
                 format!("{node} committed up to {commit}, beyond the end of its own log")
                     .about(&[&node, &commit]),
@@ -79,6 +81,7 @@ impl Committed {
 
         broken(
             Rule::CommittedImmutable,
+            "changed",
             node.id,
             format!(
                 "{} changed its log from index {from} on, although it had committed up to \

@@ -57,6 +57,7 @@ impl Completeness {
 
         broken(
             Rule::LeaderCompleteness,
+            "missing-entries",
             node.id,
             format!(
                 "{} leads term {term} without all entries up to index {required}, which were \

@@ -106,7 +106,7 @@ impl ConfigurationSafety {
              its own term {term}"
         )
         .about(&[&id, &index, &term]);
-        broken(Rule::ConfigurationSafety, id, details)
+        broken(Rule::ConfigurationSafety, "stored", id, details)
     }
 
     /// Checks a change of the effective configuration on the node at `slot`.
@@ -146,11 +146,13 @@ impl ConfigurationSafety {
         if !overlaps(&before.voters) && !overlaps(&before.outgoing) {
             return broken(
                 Rule::ConfigurationSafety,
+                "no-overlap",
                 node,
                 format!(
-                    "{node} changes the voters from {:?} + {:?} to {:?} + {:?} in one step, so \
+                    "{node} changes the voters from {} to {} in one step, so \
                      their majorities need not overlap",
-                    before.voters, before.outgoing, after.voters, after.outgoing
+                    halves(before),
+                    halves(after)
                 )
                 .about(&[&node]),
             );
@@ -160,6 +162,7 @@ impl ConfigurationSafety {
         if index > after.commit && after.configuration > index {
             return broken(
                 Rule::ConfigurationSafety,
+                "overlapping-changes",
                 node,
                 format!(
                     "{node} changes the configuration again while the configuration at index \
@@ -170,6 +173,14 @@ impl ConfigurationSafety {
             );
         }
         Ok(())
+    }
+}
+
+/// Lists the voters of `view`, with the outgoing ones if its configuration is joint.
+fn halves(view: &crate::process::NodeView) -> String {
+    match view.outgoing.as_slice() {
+        [] => format!("{:?}", view.voters),
+        outgoing => format!("{:?} + {outgoing:?}", view.voters),
     }
 }
 

@@ -50,6 +50,7 @@ impl Durable {
 
         broken(
             Rule::CommittedDurable,
+            "not-durable",
             node,
             format!(
                 "index {upto} {predicate}, but {} would still have it after a crash",

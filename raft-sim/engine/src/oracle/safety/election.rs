@@ -39,6 +39,7 @@ impl Election {
             None => Ok(()),
             Some(previous) => broken(
                 Rule::ElectionSafety,
+                "two-leaders",
                 leadership.node,
                 format!(
                     "{} leads term {term} (boot {}, reign {}), which {} already led (boot {}, \

@@ -119,6 +119,7 @@ impl Completeness {
 
         broken(
             Rule::LeaderCompleteness,
+            "recovery-loses-entries",
             keep,
             format!(
                 "the recovery keeps the log of {keep}, which holds committed entries only up to \
@@ -144,7 +145,7 @@ impl Completeness {
         }
 
         broken(
-            Rule::LeaderCompleteness,
+            Rule::LeaderCompleteness, "recovered-log-missing",
             node.id,
             format!(
                 "{} leads term {term} without the log that the recovery kept, which ended at {last}",

@@ -15,7 +15,7 @@
 use raft_core::{LogIndex, NodeId, Role, Term};
 
 use crate::{
-    explain::evidence::Topic,
+    evidence::Topic,
     oracle::{
         About, Check, Rule, broken,
         contacts::{Contacts, ROUNDING_NS},
@@ -132,6 +132,7 @@ impl LeaseBound {
                 let node = mirrors.nodes[slot].id;
                 broken(
                     Rule::LeaseBound,
+                    "transfer-target",
                     node,
                     format!(
                         "{node} requests votes for term {} as the target of a leadership \
@@ -164,6 +165,7 @@ impl LeaseBound {
         if node.hard.promise < label.promise {
             return broken(
                 Rule::LeaseBound,
+                "promise-not-durable",
                 node.id,
                 format!(
                     "{} sends a vote promise of {} to {}, but the promise on its disk is {} \
@@ -247,6 +249,7 @@ impl LeaseBound {
 
         broken(
             Rule::LeaseBound,
+            "vote-before-expiry",
             node,
             format!(
                 "{node} votes for {vote} in term {}, {} before its vote promise to {leader}, \
@@ -291,6 +294,7 @@ impl LeaseBound {
 
         broken(
             Rule::LeaseBound,
+            "promise-shortened",
             node,
             format!(
                 "{node} shortens the vote promise on its disk from {} by {}",
@@ -334,6 +338,7 @@ impl LeaseBound {
         if node.role != Role::Leader {
             return broken(
                 Rule::LeaseBound,
+                "not-leader",
                 id,
                 format!("{id} serves a lease read, but is a {}", node.role).about(&[&id]),
             );
@@ -341,6 +346,7 @@ impl LeaseBound {
         if mirrors.newest_leader_term > term {
             return broken(
                 Rule::LeaseBound,
+                "later-leader",
                 id,
                 format!(
                     "{id} serves a lease read in term {term}, but term {} already has a leader",
@@ -354,6 +360,7 @@ impl LeaseBound {
         if !node.quorum.is_in(holders) {
             return broken(
                 Rule::LeaseBound,
+                "no-quorum",
                 id,
                 format!(
                     "{id} serves a lease read in term {term}, but has no quorum for its lease: \
@@ -386,6 +393,7 @@ impl LeaseBound {
             None => Ok(()),
             Some(transfer) => broken(
                 Rule::LeaseBound,
+                "during-transfer",
                 id,
                 format!(
                     "{id} serves a lease read in term {term}, but its transfer target {} can \

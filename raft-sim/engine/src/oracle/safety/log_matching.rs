@@ -80,6 +80,7 @@ impl LogMatching {
             if entry.position.index != expected {
                 return broken(
                     Rule::LogMatching,
+                    "misplaced",
                     node,
                     format!(
                         "the log of {node} holds an entry with index {} at index {expected}",
@@ -108,6 +109,7 @@ impl LogMatching {
             if link.term < before {
                 return broken(
                     Rule::LogMatching,
+                    "terms-decrease",
                     node,
                     format!(
                         "terms decrease along the log of {node} ({location}): term {before} at \
@@ -160,6 +162,7 @@ impl LogMatching {
 
         broken(
             Rule::LogMatching,
+            "prefix-differs",
             node,
             format!(
                 "the log of {node} ({location}) differs at or before index {index}, term {}, from \

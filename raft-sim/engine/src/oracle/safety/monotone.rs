@@ -26,6 +26,7 @@ pub(crate) struct Monotone {
 fn report_decrease(node: NodeId, value: &str, before: u64, after: u64) -> Check {
     broken(
         Rule::Monotone,
+        "fell",
         node,
         format!("{value} of {node} fell from {before} to {after}").about(&[&node]),
     )
@@ -48,6 +49,7 @@ impl Monotone {
         if view.commit > committed {
             return broken(
                 Rule::Monotone,
+                "boot-commit",
                 node,
                 format!(
                     "{node} starts with commit index {}, but nothing above {committed} was ever \
@@ -98,6 +100,7 @@ impl Monotone {
             if peer.next <= peer.matched && !self.next_is_a_guess {
                 return broken(
                     Rule::Monotone,
+                    "next-index",
                     node,
                     format!(
                         "{node} would send {} entry {} next, although that follower already \
@@ -119,6 +122,7 @@ impl Monotone {
             {
                 return broken(
                     Rule::Monotone,
+                    "match-index",
                     node,
                     format!(
                         "the match index of {} at leader {node} fell from {} to {} within term {}",
@@ -158,6 +162,7 @@ fn check_applied_is_committed(node: NodeId, view: &NodeView) -> Check {
     if view.applied > view.commit {
         return broken(
             Rule::Monotone,
+            "applied-uncommitted",
             node,
             format!(
                 "{node} applied entry {}, which is above its commit index {}",

@@ -8,11 +8,8 @@
 
 use raft_core::{LogIndex, NodeId};
 
+use crate::oracle::Cause;
 use crate::oracle::{About, Check, Details, Op, Rule, broken, ops::Ops};
-
-/// The words by which a message says that an acknowledged write has taken effect nowhere.
-#[doc(hidden)]
-pub const NEVER_APPLIED: &str = "no node has applied it";
 
 /// The `nothing-lost` oracle.
 #[derive(Clone, Debug, Default)]
@@ -29,7 +26,7 @@ struct AcknowledgedWrite {
 }
 
 fn violation(node: Option<NodeId>, details: Details) -> Check {
-    broken(Rule::NothingLost, node, details)
+    broken(Rule::NothingLost, "lost", node, details)
 }
 
 /// Reports that `node` rejected `op` as having no effect, although it was applied at `index`.
@@ -120,15 +117,14 @@ impl NothingLost {
         self.checks += 1;
         let applied = ops.record(op).applied;
         if applied != Some(index) {
-            let actual = match applied {
-                Some(other) => format!("it was applied at index {other}"),
-                None => NEVER_APPLIED.to_owned(),
+            let (cause, actual) = match applied {
+                Some(other) => {
+                    (Cause::Named("other-index"), format!("it was applied at index {other}"))
+                }
+                None => (Cause::NeverApplied, "no node has applied it".to_owned()),
             };
-            return violation(
-                None,
-                format!("operation {op} was acknowledged at index {index}, but {actual}")
-                    .about(&[&Op(op), &index]),
-            );
+            let text = format!("operation {op} was acknowledged at index {index}, but {actual}");
+            return violation(None, text.about(&[&Op(op), &index]).because(cause));
         }
 
         if self.highest.is_none_or(|highest| highest.index < index) {

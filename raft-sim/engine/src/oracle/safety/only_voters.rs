@@ -12,7 +12,7 @@
 use raft_core::{LogIndex, Role, Term};
 
 use crate::{
-    explain::evidence::Topic,
+    evidence::Topic,
     oracle::{
         About, Check, Rule, broken,
         mirrors::{Mirrors, NODES_MAX, Quorum},
@@ -167,6 +167,7 @@ impl OnlyVoters {
 
         broken(
             Rule::OnlyVotersCount,
+            "votes",
             node.id,
             format!(
                 "{} leads term {term}, but {} voted for it{}",
@@ -207,6 +208,7 @@ impl OnlyVoters {
             }
             return broken(
                 Rule::OnlyVotersCount,
+                "follower-commit",
                 node.id,
                 format!(
                     "{} commits up to {commit} as a {}, but no leader has committed beyond {}",
@@ -231,6 +233,7 @@ impl OnlyVoters {
 
         broken(
             Rule::OnlyVotersCount,
+            "acknowledgements",
             node.id,
             format!(
                 "{} commits up to {commit}, but {} acknowledged that index{}",
@@ -290,7 +293,7 @@ fn check_configuration(mirrors: &Mirrors, slot: usize) -> Check {
         names(node.quorum),
         names(newest.quorum)
     );
-    broken(Rule::OnlyVotersCount, id, details.about(&[&id, &position]))
+    broken(Rule::OnlyVotersCount, "other-voters", id, details.about(&[&id, &position]))
 }
 
 /// Formats the nodes in `set` that replied but are not voters of `quorum`, for violation messages.

@@ -8,7 +8,7 @@ use raft_core::{LogIndex, LogPosition, NodeId, Term};
 
 use crate::{
     collections::FixedMap,
-    explain::evidence::Topic,
+    evidence::Topic,
     oracle::{About, Check, Details, Rule, broken, mirrors::Mirrors},
     process::{Claim, MessageLabel},
 };
@@ -154,6 +154,7 @@ impl PersistBeforeSend {
                 };
                 broken(
                     Rule::PersistBeforeSend,
+                    "acknowledgement",
                     node.id,
                     format!(
                         "{} acknowledges up to {upto} to {}, leader of term {}, but its disk \
@@ -180,7 +181,7 @@ impl PersistBeforeSend {
         let kind = label.kind.name();
         let details =
             state.within(|state| format!("{kind} of {node} was sent before {state} was durable"));
-        broken(Rule::PersistBeforeSend, node, details)
+        broken(Rule::PersistBeforeSend, "vote", node, details)
     }
 }
 

@@ -36,6 +36,7 @@ impl QuorumAtElection {
 
         broken(
             Rule::LeaderHoldsDurableQuorum,
+            "votes",
             node,
             format!(
                 "{node} leads term {term}, but {} ever persisted a vote for it",

@@ -104,6 +104,7 @@ impl ReadFreshness {
         if index < min_index {
             return broken(
                 Rule::ReadFreshness,
+                "minimum-index",
                 node,
                 format!(
                     "{node} serves read {op} at index {index}, but the client asked for at \
@@ -129,6 +130,7 @@ impl ReadFreshness {
 
         broken(
             Rule::ReadFreshness,
+            "staleness",
             node,
             match age {
                 Some(age) => format!(
@@ -156,6 +158,7 @@ impl ReadFreshness {
             if index < floor {
                 return broken(
                     Rule::ReadFreshness,
+                    "stale",
                     None,
                     format!(
                         "read {op} saw the state at index {index}, but {floor} was acknowledged \

@@ -3,6 +3,7 @@
 use raft_core::NodeId;
 
 use crate::oracle::{Check, Defect, Details, Rule, broken};
+use crate::{evidence::plain, oracle::About};
 
 /// The named values of a node that follow from its disk alone.
 type DurableState = [(&'static str, String)];
@@ -19,18 +20,25 @@ pub(crate) fn compare(
         Ok(restarted) => restarted,
         Err(why) => {
             return Defect::RestartFails
-                .at(node, Details::quote(format!("{why}: {node} must start")));
+                .at(node, Details::quote(why).within(|why| format!("{why}: {node} must start")));
         }
     };
 
     for ((name, before), (restarted_name, after)) in running.iter().zip(restarted) {
         let differs = name != restarted_name || before != after;
         if differs && !omitted.contains(name) {
-            let reason = Details::quote(format!(
-                "{node}: a restart would change its {name}: {before} before, {after} after"
-            ));
-            return broken(Rule::SameAfterRestart, node, reason);
+            let reason =
+                format!("{node}: a restart would change its {name}: {}", change(before, after));
+            return broken(Rule::SameAfterRestart, name, node, reason.about(&[]));
         }
     }
     Ok(())
+}
+
+/// Describes the change from `before` to `after`, by the fields that differ if the values have any.
+fn change(before: &str, after: &str) -> String {
+    let describe =
+        |plain::Difference { field, left, right }| format!("{field} from {left} to {right}");
+    let fields: Vec<String> = plain::differences(before, after).into_iter().map(describe).collect();
+    if fields.is_empty() { format!("{before} before, {after} after") } else { fields.join(", ") }
 }

@@ -46,6 +46,7 @@ impl SnapshotAgrees {
         if committed != Some(meta.position.term) {
             return broken(
                 Rule::SnapshotAgrees,
+                "position",
                 node,
                 match committed {
                     Some(term) => format!(
@@ -66,6 +67,7 @@ impl SnapshotAgrees {
         match self.recorded.get(&index) {
             Some(recorded) if !self.agree(recorded, meta) => broken(
                 Rule::SnapshotAgrees,
+                "metadata",
                 node,
                 format!(
                     "the snapshot of {node} has the metadata {meta:?}, but another node \
@@ -118,6 +120,7 @@ impl SnapshotAgrees {
 
         broken(
             Rule::SnapshotAgrees,
+            "state",
             node,
             format!(
                 "the snapshot of {node} at index {index} differs from the state that results \

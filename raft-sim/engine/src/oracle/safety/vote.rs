@@ -143,6 +143,7 @@ impl Vote {
                     Some(vote) => report_second_vote(node, after.term, previous, vote, "its view"),
                     None => broken(
                         Rule::OneVotePerTerm,
+                        "forgotten",
                         node,
                         format!("{node} forgot its vote for {previous} within term {}", after.term)
                             .about(&[&node, &previous, &after.term]),
@@ -203,6 +204,7 @@ impl Vote {
                 self.checks += 1;
                 broken(
                     Rule::OneVotePerTerm,
+                    "erased",
                     node,
                     format!(
                         "{node} erased its vote for {previous} in term {} from its disk",
@@ -226,6 +228,7 @@ fn report_second_vote(
 ) -> Check {
     broken(
         Rule::OneVotePerTerm,
+        "second-vote",
         node,
         format!("{node} voted for {previous} in term {term} and now for {vote}, seen in {source}")
             .about(&[&node, &previous, &vote, &term]),

@@ -1,6 +1,7 @@
 //! Handles events from a node's state machine layer (`rsm`): responses to clients, and the events
 //! that the layer's oracles check.
 
+use crate::oracle::About;
 use crate::{
     layer::{Answered, Deed, News, Outcome},
     oracle::Observation,
@@ -22,7 +23,10 @@ impl World<'_> {
     }
 
     fn check_layer_event(&mut self, n: usize, news: News) {
-        self.watch.note(|| format!("{news:?}"));
+        self.watch.note(|| {
+            format!("{} reports: {}", self.hosts[n].id, crate::evidence::plain::words(&news))
+                .about(&[&self.hosts[n].id, &crate::evidence::Topic::Session])
+        });
         let node = self.hosts[n].id;
         let Some(oracle) = &mut self.layer else { return };
         for (rule, problem) in oracle.observe(node, news) {

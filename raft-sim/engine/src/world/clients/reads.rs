@@ -6,6 +6,8 @@
 
 use raft_core::LogIndex;
 
+use crate::evidence::Evidence;
+use crate::evidence::OperationStep;
 use crate::{
     oracle::{Fact, Observation},
     units::Ns,
@@ -40,7 +42,10 @@ impl World<'_> {
         self.report(n, Fact::ReadReleased { index, staleness, too_stale: too_old });
 
         if too_old {
-            self.watch.note(|| format!("operation {} refused: too old", request.op));
+            self.watch.note(|| Evidence::Operation {
+                op: request.op,
+                step: OperationStep::Declined { n: self.hosts[n].id.0, why: "too old".to_owned() },
+            });
             self.respond(n, request, ClientResult::Refused(None));
         } else if self.hosts[n].machine.applied() >= index {
             self.serve_read(n, request);

@@ -5,8 +5,9 @@
 
 use raft_json::json;
 
+use crate::evidence::OperationStep;
 use crate::{
-    explain::evidence::{Evidence, plain},
+    evidence::{Evidence, plain},
     oracle::Observation,
     process::{Input, MessageKind},
     schedule::MessageId,
@@ -110,7 +111,10 @@ impl World<'_> {
         let op = self.clients.invoke(client, call.clone(), how, with, &mut self.history);
 
         self.watch.record_evidence(|| [Evidence::Call { op, call, is_probe }]);
-        self.watch.note(|| format!("client {client} begins operation {op}"));
+        self.watch.note(|| Evidence::Operation {
+            op,
+            step: OperationStep::Begun { client: client as u64 },
+        });
         self.watch.see(Observation::OpInvoked { op, read });
     }
 
@@ -262,7 +266,10 @@ impl World<'_> {
                 let read = self.history.is_read(op);
                 let failed = matches!(reply, Reply::Swapped { ok: false });
                 digest_reply(&mut self.watch.digest, &reply, index.0);
-                self.watch.note(|| format!("operation {op} returns at {index}: {reply:?}"));
+                self.watch.note(|| Evidence::Operation {
+                    op,
+                    step: OperationStep::Returned { index: index.0, reply: reply.clone() },
+                });
 
                 self.history.complete(op, reply, index);
                 if local {
@@ -296,7 +303,7 @@ impl World<'_> {
     /// Returns its request, if the client had an operation.
     pub(crate) fn withdraw(&mut self, client: usize) -> Option<Call> {
         let PendingOperation { op, call, .. } = self.clients.withdraw(client)?;
-        self.watch.note(|| format!("operation {op} refused for certain"));
+        self.watch.note(|| Evidence::Operation { op, step: OperationStep::Rejected });
         self.history.exclude(op);
         self.watch.see(Observation::OpRefused { op });
         Some(call)
@@ -333,7 +340,7 @@ impl World<'_> {
             return;
         };
 
-        self.watch.note(|| format!("operation {op} stays unknown"));
+        self.watch.note(|| Evidence::Operation { op, step: OperationStep::Abandoned });
         self.watch.see(Observation::OpUnknown { op });
         self.record_return(client, false);
         self.finish_operation(client);

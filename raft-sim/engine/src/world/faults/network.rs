@@ -5,7 +5,7 @@ use raft_core::{NodeId, Term};
 use raft_json::json;
 
 use crate::{
-    explain::evidence::Evidence,
+    evidence::Evidence,
     oracle::{Fact, Observation, coverage::Point},
     process::{Input, MessageKind, erased::AnyMessage},
     schedule::MessageId,
@@ -43,9 +43,7 @@ impl World<'_> {
             self.report(n, Fact::Sending(&label));
         }
         let from = self.hosts[n].id;
-        self.watch.note(|| {
-            format!("send {} {} to {} to {to}", label.kind.name(), label.first, label.last)
-        });
+        self.watch.note(|| Evidence::send(from, to, &label));
         self.watch.record_evidence(|| {
             [Evidence::Sent { n: from.0, peer: to.0, message: describe(&message, self.net.sent()) }]
         });

@@ -8,6 +8,7 @@
 
 use raft_core::{LogIndex, PeerStatus};
 
+use crate::oracle::About;
 use crate::{
     oracle::{Fact, Observation, coverage::Point},
     process::{Entry, Input},
@@ -85,7 +86,10 @@ impl World<'_> {
     /// snapshots that are queued for it.
     pub(crate) fn fail_machine(&mut self, n: usize, entries: &[Entry], first_ticket: Option<u64>) {
         let Some(index) = entries.first().map(|entry| entry.position.index) else { return };
-        self.watch.note(|| format!("the machine fails at {index}"));
+        self.watch.note(|| {
+            format!("the state machine fails to apply entry {index}")
+                .about(&[&self.hosts[n].id, &index])
+        });
         self.watch.see(Observation::Met { mark: Point::MachineFailed });
         self.hosts[n].machine_failed = true;
         self.schedule_operator();

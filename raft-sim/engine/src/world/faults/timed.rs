@@ -7,7 +7,7 @@
 use raft_json::json;
 
 use crate::{
-    explain::evidence::Evidence,
+    evidence::Evidence,
     oracle::{Fact, Observation, RequestKind},
     process::Input,
     schedule::{Fault, Operation, TimedFault, plan::AxisId},
@@ -46,7 +46,7 @@ impl World<'_> {
         self.watch.field("fault", || json!(aimed.as_ref().unwrap_or(&timed.fault)));
         let Some(fault) = &aimed else {
             if timed.fault.is_timed() {
-                self.watch.note(|| "there is no leader, so nothing happens".to_owned());
+                self.watch.note(|| Evidence::FaultMissed {});
                 self.count_fault(timed.fault.axis_if_missed(), false);
             }
             return;
@@ -277,7 +277,7 @@ impl World<'_> {
     /// leadership transfer, has ended on node `n`.
     pub(crate) fn operation_ended(&mut self, n: usize, ticket: u64, done: bool) {
         let host = &mut self.hosts[n];
-        self.watch.note(|| format!("operation {ticket} ended, done: {done}"));
+
         self.watch.record_ticket(host.id, ticket, false);
 
         if let Some(at) = host.operations.iter().position(|pending| *pending == ticket) {

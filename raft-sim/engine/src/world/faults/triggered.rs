@@ -6,6 +6,7 @@
 
 use raft_core::{EntryKind, Role};
 
+use crate::evidence::Evidence;
 use crate::{
     process::{Answer, Effect, erased::Erased},
     schedule::{
@@ -92,7 +93,7 @@ impl World<'_> {
     pub(crate) fn strike(&mut self, n: usize, fault: TriggeredFault) {
         let TriggeredFault { moment, strike, for_ns, .. } = fault;
         let node = self.hosts[n].id;
-        self.watch.note(|| format!("{strike:?} strikes {node} at the moment {moment:?}"));
+        self.watch.note(|| Evidence::Strike { n: node.0, strike, moment });
 
         match strike {
             Strike::Kill => {

@@ -10,6 +10,7 @@
 
 use raft_core::{DisableReason, EntryKind, Options};
 
+use crate::oracle::About;
 use crate::{
     collections::FixedMap,
     oracle::{Fact, Observation, coverage::Point},
@@ -73,7 +74,9 @@ impl World<'_> {
 
         let node = self.hosts[n].id;
         let mark = if is_downgrade { Point::NodeDowngraded } else { Point::NodeUpgraded };
-        self.watch.note(|| format!("{node} goes from level {old_level} to {level}"));
+        self.watch.note(|| {
+            format!("{node} changes from protocol level {old_level} to {level}").about(&[&node])
+        });
         self.watch.see(Observation::Met { mark });
 
         self.hosts[n].level = level;

@@ -2,6 +2,7 @@
 
 use raft_core::Incarnation;
 
+use crate::evidence::Evidence;
 use crate::{
     layer::WRAPPER_BYTES_MAX,
     oracle::{Fact, Observation},
@@ -154,7 +155,7 @@ impl World<'_> {
         }
         self.hosts[n].report_shadow(&mut self.watch);
 
-        self.watch.note(|| format!("{node} is down; {} writes lost", lost.writes));
+        self.watch.note(|| Evidence::Down { n: node.0, has_lost_writes: lost.writes > 0 });
         self.hosts[n].stop();
         if let Some(oracle) = &mut self.layer {
             oracle.crashed(node);

@@ -13,7 +13,7 @@ use raft_core::{
 };
 
 use crate::{
-    explain::evidence::{Evidence, messages::of_chunk},
+    evidence::{Evidence, messages::of_chunk},
     oracle::{Fact, Observation, coverage::Point},
     process::{Input, MessageKind, MessageLabel, Snapshot},
     schedule::strike::{Demand, Hanging},

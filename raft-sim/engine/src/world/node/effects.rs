@@ -8,6 +8,7 @@ use super::{
     host::{ApplyWork, ClientRequest},
     log_bytes::note_snapshot_requested,
 };
+use crate::evidence::Evidence;
 use crate::{
     oracle::{Fact, Observation, RequestKind, coverage::Point},
     process::{Effect, Ending, Entry, erased::Erased},
@@ -96,7 +97,7 @@ impl World<'_> {
         let last = last.position.index;
 
         let host = &self.hosts[n];
-        self.watch.note(|| format!("apply {first} to {last}"));
+        self.watch.note(|| Evidence::Apply { n: host.id.0, first: first.0, last: last.0 });
         self.watch.see(Observation::ApplyHanded { node: host.id, first, last });
         if self.strict.on
             && let Some(install) = host.pending_install()

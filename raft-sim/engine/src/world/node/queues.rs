@@ -7,6 +7,8 @@
 use bytes::Bytes;
 use raft_core::{Configuration, EntryKind, LogIndex};
 
+use crate::evidence::Evidence;
+use crate::oracle::About;
 use crate::{
     layer::CORRUPT_IMAGE,
     oracle::{Fact, Observation, Published, coverage::Point},
@@ -76,7 +78,7 @@ impl World<'_> {
         let sequence = host.disk.sequence;
         let written = host.disk.pending.back();
         let ids: &[EntryId] = written.map_or(&[], |write| &write.ids);
-        self.watch.note(|| format!("persist #{sequence} {first} to {last} {hard:?}"));
+        self.watch.note(|| Evidence::persist(node, hard));
         self.watch.see(Observation::PersistHanded {
             node,
             sequence,
@@ -254,7 +256,10 @@ impl World<'_> {
                 self.apply_batch(n, &entries, first_ticket, skipped);
             }
             Some(ApplyWork::Install(meta)) if host.inject_install_failure(meta.index()) => {
-                self.watch.note(|| format!("the install of {} fails", meta.index()));
+                self.watch.note(|| {
+                    format!("installing the snapshot at index {} fails", meta.index())
+                        .about(&[&host.id])
+                });
                 let index = meta.index();
                 if self.layer.is_some() {
                     // The layer keeps waiting for the right data, so its driver repeats the install.

@@ -331,7 +331,6 @@ impl World<'_> {
 
     /// Compacts the stored log of node `n` up to `index`, unless its store ignores such requests.
     pub(crate) fn compact(&mut self, n: usize, index: LogIndex) {
-        self.watch.note(|| format!("compact to {index}"));
         note_compaction(&self.hosts[n], &self.schedule.plan, index, &mut self.watch);
         self.report(n, Fact::Compacting(index));
 

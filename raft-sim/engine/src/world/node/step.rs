@@ -3,6 +3,8 @@
 use raft_core::Role;
 
 use super::{host::ClientRequest, timer::Wakeup};
+use crate::evidence::Evidence;
+use crate::evidence::OperationStep;
 use crate::{
     oracle::{Fact, Observation, coverage::Point},
     process::{Answer, Changed, Input, Stepped, erased::Erased},
@@ -124,7 +126,6 @@ impl World<'_> {
     fn record_accepted_operation(&mut self, n: usize, ticket: u64) {
         self.operation_accepted = true;
         if ticket != 0 {
-            self.watch.note(|| format!("operation {ticket} accepted"));
             self.watch.record_ticket(self.hosts[n].id, ticket, true);
             self.hosts[n].operations.push(ticket);
         }
@@ -224,14 +225,20 @@ impl World<'_> {
                     self.report(n, Fact::TicketReissued(ticket));
                 }
 
-                self.watch.note(|| format!("operation {} accepted", request.op));
+                self.watch.note(|| Evidence::Operation {
+                    op: request.op,
+                    step: OperationStep::Accepted { n: node.0 },
+                });
                 if is_read && request.how.level == Level::Lease {
                     self.watch.see(Observation::LeaseRead { op: request.op, node });
                 }
                 self.watch.see(Observation::OpAccepted { op: request.op, node });
             }
             Answer::Refused { why, hint } => {
-                self.watch.note(|| format!("operation {} refused: {why}", request.op));
+                self.watch.note(|| Evidence::Operation {
+                    op: request.op,
+                    step: OperationStep::Declined { n: self.hosts[n].id.0, why: why.to_owned() },
+                });
                 self.note_rejection(n, request.op, why);
                 let hint = hint.and_then(|node| self.hosts.index_of(node));
                 self.respond(n, request, ClientResult::Refused(hint));

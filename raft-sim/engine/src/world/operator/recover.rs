@@ -11,6 +11,8 @@
 
 use raft_core::{LogIndex, RecoveryPlan};
 
+use crate::evidence::Evidence;
+use crate::oracle::About;
 use crate::{
     oracle::{Fact, Observation, coverage::Point},
     process::{Input, Start},
@@ -96,7 +98,9 @@ impl World<'_> {
 
         match self.plan_recovery(PLAN_ID) {
             Ok(plan) => self.begin_epoch(plan),
-            Err(why) => self.watch.note(|| format!("no plan: {why}")),
+            Err(why) => {
+                self.watch.note(|| format!("no recovery plan is possible: {why}").about(&[]))
+            }
         }
         for n in 0..self.hosts.len() {
             if !self.recovery.is_lost(n) {
@@ -108,7 +112,10 @@ impl World<'_> {
 
     /// Cancels the recovery and brings the lost nodes back, because no survivor is left.
     fn cancel_recovery(&mut self) {
-        self.watch.note(|| String::from("nobody is left to go on; the lost are repaired"));
+        self.watch.note(|| {
+            String::from("no survivor can recover the cluster, so the lost nodes are restored")
+                .about(&[])
+        });
         self.recovery.cancel(&mut self.net);
 
         for host in self.hosts.iter_mut() {
@@ -149,7 +156,12 @@ impl World<'_> {
     fn begin_epoch(&mut self, plan: RecoveryPlan) {
         let last = plan.last.index;
         let excluded: Vec<_> = self.recovery.lost().iter().map(|n| self.hosts[*n].id).collect();
-        self.watch.note(|| format!("{} goes on with what it has up to {}", plan.keep, plan.last));
+        self.watch.note(|| {
+            let RecoveryPlan { keep, last, .. } = &plan;
+            format!("{keep} is forced to continue without a majority, with its log up to {last}")
+                .about(&[keep])
+        });
+        self.watch.note(|| Evidence::Rewritten {});
         self.watch.digest.word((plan.keep.0 << 48) ^ last.0);
         self.watch.split_off_old_epoch(excluded);
         self.watch.see(Observation::Recovered { plan: &plan });

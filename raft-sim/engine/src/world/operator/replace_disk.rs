@@ -9,6 +9,7 @@
 
 use raft_core::{HardState, Incarnation, LogIndex, Membership, NodeId, Term};
 
+use crate::evidence::Evidence;
 use crate::{
     oracle::{Fact, Observation, coverage::Point},
     schedule::{Fault, Operation, strike::Demand},
@@ -130,7 +131,7 @@ impl World<'_> {
 
         let node = host.id;
         let incarnation = host.incarnation;
-        self.watch.note(|| format!("{node} has lost its disk; its next life is {incarnation}"));
+        self.watch.note(|| Evidence::Wiped { n: node.0, next: Some(incarnation) });
         self.watch.see(Observation::DiskLost { node });
         self.report(n, Fact::DiskLost);
 
@@ -181,7 +182,7 @@ impl World<'_> {
         host.erase();
         host.condition.emptied = true;
         let node = host.id;
-        self.watch.note(|| format!("the disk of {node} is emptied"));
+        self.watch.note(|| Evidence::Wiped { n: node.0, next: None });
         self.watch.see(Observation::DiskEmptied { node });
         self.boot_soon(n);
         true

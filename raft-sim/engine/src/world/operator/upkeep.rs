@@ -3,6 +3,7 @@
 //! The operator waits until the group is healthy, makes one request, and waits again. When no
 //! request is left, the operator compares each member with a copy restarted from its disk.
 
+use crate::evidence::Evidence;
 use crate::{
     oracle::{Defect, LeaderInTerm, Rule, compare_restart},
     schedule::{Fault, Operation},
@@ -79,7 +80,7 @@ impl World<'_> {
 
         let leader = leader.map(|n| LeaderInTerm { n, term: self.hosts[n].view.term });
         let accepted = self.operate(node, &request);
-        self.watch.note(|| format!("an operator asks for {request:?}: {accepted}"));
+        self.watch.note(|| Evidence::Upkeep { what: request.clone(), is_accepted: accepted });
 
         self.upkeep.on_attempt(accepted);
         self.monitors.borrow_mut().healthy.on_request(self, &request, accepted, leader);

@@ -4,6 +4,7 @@ use raft_cluster::script::{BootChanges, OptionChanges};
 use raft_core::{Entries, LogIndex, NodeId, Term};
 
 use super::{Halt, PlayResult, Player, host_index};
+use crate::evidence::Evidence;
 use crate::{
     oracle::{Fact, Observation},
     process::{Entry, core::entry_of},
@@ -76,7 +77,7 @@ impl Player<'_, '_> {
             host.incarnation = incarnation;
             // Other systems get their voters at every start, so they have no blank state.
             host.condition.emptied = !is_next_disk && self.world.kind.promises.operable;
-            self.world.watch.note(|| format!("the disk of {node} is emptied"));
+            self.world.watch.note(|| Evidence::Wiped { n: node.0, next: None });
             self.world.report(n, Fact::DiskLost);
         }
         if is_next_disk {

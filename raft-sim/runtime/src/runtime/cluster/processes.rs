@@ -271,7 +271,8 @@ impl<M: Replicated> Processes<M> {
                         self.last_work += 1;
                         self.work.insert((*done, self.last_work), (host, work));
                     }
-                    Some(Action::Log(level, line)) => {
+                    Some(Action::Log(level, decided)) => {
+                        let line = decided.to_string();
                         if let Some(server) = self.servers.get_mut(&NodeId(host)) {
                             let shown = neutralised(&line);
                             println!("{:>10}  {}: {shown}", units::time(self.now), NodeId(host));

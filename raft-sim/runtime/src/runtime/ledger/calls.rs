@@ -4,6 +4,7 @@ use raft_core::{LogIndex, NodeId, client::Never, rsm::Applying};
 use raft_runtime::{Comparison, Error};
 
 use super::{Ledger, operation};
+use crate::evidence::{Evidence, OperationStep};
 use crate::{
     oracle::{About, Defect, Details, coverage::Point},
     units::{Ns, time},
@@ -70,7 +71,7 @@ impl Ledger {
                 Purpose::Watch(query) => format!("watches {}", (printers.query)(query)),
                 Purpose::Other(phrase) => phrase(),
             };
-            format!("call {id} {caller} {request} (operation {id})")
+            fact(id, OperationStep::Called { caller: caller.to_owned(), request })
         });
 
         let is_read = matches!(purpose, Purpose::Read(_) | Purpose::LocalRead(_));
@@ -112,7 +113,9 @@ impl Ledger {
     /// Records that a call has completed.
     pub(in crate::runtime) fn end(&mut self, id: CallId, error: Option<&Error>) {
         if let Some(error) = error {
-            self.note(|_| format!("call {id} operation {id} fails: {error}"));
+            self.note(|_| {
+                fact(id, OperationStep::Failed { error: error.to_string(), point: point_of(error) })
+            });
             if let Some(point) = point_of(error) {
                 self.points.push(point);
             }
@@ -139,14 +142,14 @@ impl Ledger {
     /// explanation would otherwise take the call for pending.
     pub(in crate::runtime) fn end_without_result(&mut self, id: CallId, error: Option<&Error>) {
         if error.is_none() {
-            self.note(|_| format!("call {id} operation {id} succeeds"));
+            self.note(|_| success(id, None, None));
         }
         self.end(id, error);
     }
 
     /// Records that the caller has dropped a call, which may still take effect.
     pub(in crate::runtime) fn abandon(&mut self, id: CallId) {
-        self.note(|_| format!("call {id} operation {id} is dropped by its caller"));
+        self.note(|_| fact(id, OperationStep::Dropped));
         self.calls[id].due = Ns::MAX;
         self.calls[id].is_unknown = true;
     }
@@ -241,9 +244,7 @@ impl Ledger {
     fn check_reply(&mut self, id: CallId, step: usize, reply: &[u8]) {
         let print = self.printers.reply;
         let index = self.index_after(step + 1);
-        self.note(|_| {
-            format!("call {id} operation {id} returns {} from index {index}", print(reply))
-        });
+        self.note(|_| success(id, Some(print(reply)), Some(index)));
 
         let actual = &self.steps[step].reply;
         let problem = (actual != reply).then(|| {
@@ -260,7 +261,7 @@ impl Ledger {
     /// Adds to the trace that the call `id` returns `answer`.
     fn note_answer(&mut self, id: CallId, answer: &[u8]) {
         let print = self.printers.answer;
-        self.note(|_| format!("call {id} operation {id} returns {}", print(answer)));
+        self.note(|_| success(id, Some(print(answer)), None));
     }
 
     /// Finds the earliest state that gave `answer` to a call and is recent enough. Returns its number
@@ -373,7 +374,7 @@ impl Ledger {
 
     /// Checks that a backup that ends at `index` has every write that completed before its call.
     pub(in crate::runtime) fn check_backup(&mut self, id: CallId, index: LogIndex) {
-        self.note(|_| format!("call {id} operation {id} returns a backup up to index {index}"));
+        self.note(|_| success(id, Some("a backup".to_owned()), Some(index)));
         let known = self.index_after(self.calls[id].min_steps);
         let problem = (index < known && !self.is_inherited(id)).then(|| {
             let saved = format!("operation {id} saved the log up to index {index}");
@@ -385,6 +386,14 @@ impl Ledger {
         });
         self.check(Defect::BackupIncomplete, None, problem);
     }
+}
+
+const fn fact(id: CallId, step: OperationStep) -> Evidence {
+    Evidence::Operation { op: id as u64, step }
+}
+
+fn success(id: CallId, result: Option<String>, index: Option<LogIndex>) -> Evidence {
+    fact(id, OperationStep::Succeeded { result, index: index.map(|index| index.0) })
 }
 
 fn applied_after_failure(id: CallId, index: LogIndex, reason: &str) -> Details {

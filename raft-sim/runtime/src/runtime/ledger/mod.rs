@@ -37,7 +37,7 @@ pub(super) use self::{
     replay::Mismatch,
 };
 use crate::{
-    explain::evidence::{Evidence, Topic, plain},
+    evidence::{Evidence, NodeOutput, plain},
     oracle::{About, Check, Defect, Details, Op, Part, Subject, coverage::Point},
     units::Ns,
 };
@@ -150,9 +150,8 @@ pub(super) struct Ledger {
     now: Ns,
     /// The results of checks that the oracles have not received yet.
     pub(super) checks: Vec<(Defect, Check)>,
-    /// The notes that the trace has not received yet, or `None` if there is no trace.
-    pub(super) notes: Option<Vec<String>>,
-    /// The evidence for the trace, which is collected along with the notes.
+    is_tracing: bool,
+    /// The evidence that the trace has not received yet.
     pub(super) evidence: Vec<Evidence>,
     printers: Printers,
     steps: Vec<Step>,
@@ -208,7 +207,7 @@ impl SharedLedger {
             event: 0,
             now: 0,
             checks: Vec::new(),
-            notes: is_tracing.then(Vec::new),
+            is_tracing,
             evidence: Vec::new(),
             printers,
             steps: Vec::new(),
@@ -251,11 +250,11 @@ impl Ledger {
         self.checks.push((defect, problem.map_or(Ok(()), |details| defect.at(node, details))));
     }
 
-    /// Adds a sentence to the trace.
-    pub(super) fn note(&mut self, text: impl FnOnce(&Self) -> String) {
-        if self.notes.is_some() {
-            let text = text(self);
-            self.notes.get_or_insert_default().push(text);
+    /// Adds a fact to the trace, if there is one.
+    pub(super) fn note<F: Into<Evidence>>(&mut self, fact: impl FnOnce(&Self) -> F) {
+        if self.is_tracing {
+            let fact = fact(self).into();
+            self.evidence.push(fact);
         }
     }
 
@@ -352,11 +351,22 @@ impl Ledger {
         context.version = at.version;
         context.session = at.session;
         let step = Step { context, input, reply, origin: self.origin(node) };
-        if self.notes.is_some() {
-            let session = at.session.map(|session| format!(" in {session}")).unwrap_or_default();
-            let text = format!("executes {}{session}", self.describe(at, &step.input));
-            self.evidence.push(Evidence::Output { n: node.0, topic: Topic::Session, text });
-        }
+        self.note(|ledger| {
+            let index = at.index.0;
+            let output = match &step.input {
+                Input::Command(call, command) => NodeOutput::Executed {
+                    op: *call as u64,
+                    command: (ledger.printers.command)(command),
+                    index,
+                    session: at.session.map(|session| session.0),
+                },
+                Input::SessionEnded(session) => {
+                    NodeOutput::Notified { ended: Some(session.0), index }
+                }
+                Input::Tick => NodeOutput::Notified { ended: None, index },
+            };
+            Evidence::Output { n: node.0, output }
+        });
 
         if let Some(first) = self.steps.get(steps) {
             let problem = self.difference(first, &step);
@@ -425,7 +435,9 @@ impl Ledger {
     }
 
     fn on_session_ended(&mut self, node: NodeId, session: SessionId, index: LogIndex) {
-        self.note(|_| format!("runtime: the cluster ends {session} at index {index}"));
+        self.note(|_| {
+            format!("the cluster ends {session} at index {index}").about(&[&session, &index])
+        });
         let record = self.sessions.entry(session).or_default();
         let was_ended = record.has_ended;
         let is_trusted = record.trusted_by.is_some();
@@ -490,7 +502,7 @@ impl Ledger {
 
     /// Adds to the trace that the read `call` asks for `level`.
     pub(super) fn record_level(&mut self, call: CallId, level: ReadLevel) {
-        if self.notes.is_some() {
+        if self.is_tracing {
             self.evidence
                 .push(Evidence::ReadLevel { op: call as u64, level: plain::words(&level) });
         }
@@ -499,7 +511,7 @@ impl Ledger {
     /// Adds to the trace that `node` has responded to a query, if `sample` is such a response.
     fn record_answer(&mut self, node: NodeId, sample: &Sample) {
         if let Sample::Query { call, .. } = sample
-            && self.notes.is_some()
+            && self.is_tracing
         {
             self.evidence.push(Evidence::Answer { n: node.0, op: *call as u64 });
         }

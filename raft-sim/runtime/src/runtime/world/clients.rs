@@ -312,14 +312,14 @@ impl<'a, A: Application> Caller<'a, A> {
 
         let ledger = self.ledger.clone();
         let name = self.name.clone();
-        ledger.lock().note(|_| format!("runtime: {name} holds {id}"));
+        ledger.lock().note(|_| format!("{name} holds {id}").about(&[&id]));
         ledger.lock().trust(self.process, id);
 
         self.tasks.spawn(Duty::Background, async move {
             if ended.await.is_ok_and(|reason| reason != SessionEnd::Closed) {
                 ledger.lock().on_failure(|| format!("{id} of {name} expired").about(&[&id]));
             }
-            ledger.lock().note(|_| format!("runtime: {name} is notified of the end of {id}"));
+            ledger.lock().note(|_| format!("{name} is notified of the end of {id}").about(&[&id]));
             ledger.lock().distrust(id);
         });
         Some(HeldSession { reliance: Reliance { session: id, ledger: opener }, session })

@@ -6,6 +6,8 @@
 use raft_core::LogIndex;
 
 use super::{World, damage::Damage, host_of, view::ClusterView};
+use crate::oracle::About;
+use crate::oracle::Details;
 use crate::{
     oracle::{Phase, coverage::Point, servers},
     runtime::{Application, fs::choices},
@@ -71,7 +73,8 @@ impl<A: Application> World<'_, A> {
 
             corrupted += 1;
             self.servers.note_disk_fault();
-            self.note(|| description);
+            let id = self.servers[host].id;
+            self.note(|| description.about(&[&id]));
             // A running server has most entries in memory, and finds the damage only with its scrub.
             let down_ns = random.between(0, down_ns);
             match random.below(4) {
@@ -93,7 +96,7 @@ impl<A: Application> World<'_, A> {
 
         let (id, is_damaged) = (server.id, server.damage.is_some());
         self.record(servers::check_corruption(id, is_damaged, || {
-            format!("{id} reports corrupt entries")
+            Details::quote(format!("{id} reports corrupt entries"))
         }));
     }
 }

@@ -9,11 +9,15 @@ use std::io;
 use raft_core::{Configuration, LogIndex};
 
 use super::{World, servers::Server};
+use crate::oracle::About;
+use crate::oracle::Cause;
+use crate::oracle::Details;
 use crate::{
     oracle::{Phase, coverage::Point, servers},
     runtime::{Application, fs::Corruption},
     schedule::{Theme, plan::AxisId},
 };
+use raft_runtime::store::StoreError;
 
 /// If the cluster cannot tolerate the loss of a running server's disk, one in this many attempts
 /// corrupts it anyway, unless the run spares the hosts. That is rare, because the run then shows
@@ -167,14 +171,12 @@ impl Server {
         Some(corrupted.description)
     }
 
-    /// Looks for a report of corruption in a line of the server's log, or in the reason for its exit.
-    pub(super) fn read_damage_report(&mut self, line: &str) {
+    /// Notes whether `error`, which the server has logged or exited with, names one of its files as corrupt.
+    pub(super) fn read_damage_report(&mut self, error: &StoreError) {
         if let Some(damage) = &mut self.damage
-            && let Some((file, _)) =
-                line.split_once(" is damaged: ").or(line.split_once("founding: the backup "))
+            && let StoreError::Corrupt { file, .. } = error
         {
-            damage.is_reported |= file.split('/').nth(1) == Some(&self.id.to_string())
-                && !file.starts_with("the vote of");
+            damage.is_reported |= file.split('/').nth(1) == Some(&self.id.to_string());
         }
     }
 
@@ -247,7 +249,8 @@ impl<A: Application> World<'_, A> {
         word: u64,
     ) -> bool {
         let Some(description) = self.servers.corrupt(host, kind, role, word) else { return false };
-        self.note(|| description);
+        let id = self.servers[host].id;
+        self.note(|| description.about(&[&id]));
         true
     }
 
@@ -264,7 +267,7 @@ impl<A: Application> World<'_, A> {
     }
 
     /// Checks that the server on `host`, which considers itself damaged, is right.
-    pub(super) fn on_damage_noticed(&mut self, host: usize, claim: impl FnOnce() -> String) {
+    pub(super) fn on_damage_noticed(&mut self, host: usize, claim: impl FnOnce() -> Details) {
         let commit = self.servers.highest_commit();
         let server = &mut self.servers[host];
         let id = server.id;
@@ -287,13 +290,12 @@ impl<A: Application> World<'_, A> {
         if noticed_at.is_none() && self.servers[host].may_be_rolled_back() {
             self.excuse_rollback(id, "its incarnation is gone");
         } else {
-            let claim = || format!("{id} started with a new incarnation");
+            let claim = || Details::quote(format!("{id} started with a new incarnation"));
             self.record(servers::check_corruption(id, is_damaged, claim));
             self.record(servers::check_repair(id, noticed_at, self.servers.highest_commit()));
             if noticed_at.is_some() {
                 self.record(servers::check_damage_report(id, is_reported));
             }
-            self.count(Point::FilesSetAside);
         }
 
         self.collect_stopped_handles(host);
@@ -319,4 +321,15 @@ impl<A: Application> World<'_, A> {
             }
         }
     }
+}
+
+/// Describes an error of a server for a violation. Corruption is identified by the kind of its file.
+pub(super) fn details_of(error: &raft_runtime::Error) -> Details {
+    let details = Details::quote(error.to_string());
+    let raft_runtime::Error::Store(error) = error else { return details };
+    let StoreError::Corrupt { file, .. } = &**error else { return details };
+
+    let name = file.rsplit('/').next().unwrap_or(file);
+    let kind = name.split(|c: char| c.is_ascii_digit()).next().unwrap_or(name);
+    details.because(Cause::CorruptFile(kind.to_owned()))
 }

@@ -2,7 +2,7 @@
 
 use super::{World, view::ClusterView};
 use crate::{
-    explain::evidence::{Evidence, Obstacle, Overdue, Topic, internals},
+    evidence::{Evidence, NodeOutput, Obstacle, Overdue, internals},
     oracle::Phase,
     runtime::{Application, fs::Disk},
     units::Ns,
@@ -111,8 +111,8 @@ impl<A: Application> World<'_, A> {
         self.watch.record_evidence(|| {
             let n = server.id.0;
             let journal = server.disk.take_journal();
-            let text = journal.join(", ");
-            (!journal.is_empty()).then_some(Evidence::Output { n, topic: Topic::Files, text })
+            (!journal.is_empty())
+                .then_some(Evidence::Output { n, output: NodeOutput::Files(journal) })
         });
     }
 
@@ -123,10 +123,7 @@ impl<A: Application> World<'_, A> {
             return None;
         }
 
-        let text = match disk.unsynced() {
-            Some(changes) => format!("has not synced, {when}: {changes}"),
-            None => format!("has synced all its files {when}"),
-        };
-        Some(Evidence::Output { n: self.servers[host].id.0, topic: Topic::Files, text })
+        let output = NodeOutput::Unsynced { when: when.to_owned(), changes: disk.unsynced() };
+        Some(Evidence::Output { n: self.servers[host].id.0, output })
     }
 }

@@ -3,6 +3,8 @@
 use raft_core::{NodeId, Options};
 
 use super::{Event, World, choose, mistakes::Misconfiguration, partitions::links_of, tasks::Duty};
+use crate::evidence::Evidence;
+use crate::oracle::About;
 use crate::{
     oracle::Phase,
     runtime::{Application, fs::Failure, stream::Link},
@@ -45,7 +47,7 @@ impl<A: Application> World<'_, A> {
         if let Some((axis, is_applied)) = outcome {
             self.faults.count(axis, is_applied);
             if !is_applied {
-                self.note(|| "this is not possible at the moment, so nothing happens".to_owned());
+                self.note(|| Evidence::FaultMissed {});
             }
         }
     }
@@ -194,7 +196,7 @@ impl<A: Application> World<'_, A> {
             }
             Incident::KillClient | Incident::IsolateClient => {
                 let Some(client) = client else { return false };
-                self.watch.note(|| format!("runtime: this hits {}", self.hosts[client].name));
+                self.watch.note(|| format!("this hits {}", self.hosts[client].name).about(&[]));
                 let is_graceful = (word >> 33) & 1 == 0;
                 let is_power_loss = (word >> 32) & 1 == 0;
                 return match incident {
@@ -286,7 +288,7 @@ impl<A: Application> World<'_, A> {
 
         self.begin_event("operator", receiver);
         self.watch.note(|| {
-            format!("runtime: {} stops hearing from the servers", self.hosts[receiver].name)
+            format!("{} stops hearing from the servers", self.hosts[receiver].name).about(&[])
         });
         self.cut(senders.map(|server| (server, receiver)).collect(), for_ns);
 
@@ -355,7 +357,7 @@ impl<A: Application> World<'_, A> {
         let TriggeredFault { moment, strike, for_ns, .. } = fault;
         let node = self.servers[host].id;
         self.begin_event("strike", host);
-        self.watch.note(|| format!("{strike:?} strikes {node} at the moment {moment:?}"));
+        self.watch.note(|| Evidence::Strike { n: node.0, strike, moment });
 
         let axis = match strike {
             Strike::Kill => {

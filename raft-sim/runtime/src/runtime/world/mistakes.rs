@@ -8,6 +8,7 @@ use raft_runtime::{
 };
 
 use super::{Event, World, tasks::Duty};
+use crate::oracle::About;
 use crate::{
     oracle::coverage::Point,
     runtime::{Application, ledger::Purpose},
@@ -100,7 +101,7 @@ impl<A: Application> World<'_, A> {
         if self.servers[host].misconfiguration != mistake && self.hosts[host].process.is_some() {
             let id = self.servers[host].id;
             self.begin_event("operator", host);
-            self.note(|| format!("{id} is killed and started with other settings"));
+            self.note(|| format!("{id} is killed and started with other settings").about(&[&id]));
             self.kill(host, 0);
         }
         self.servers[host].misconfiguration = mistake;

@@ -8,7 +8,7 @@ mod alarm;
 mod clients;
 mod corrupt_entries;
 mod damage;
-mod defences;
+mod decisions;
 mod evidence;
 mod faults;
 mod goals;
@@ -61,6 +61,7 @@ use super::{
     ledger::{Mismatch, SharedLedger},
     stream::Net,
 };
+use crate::evidence::Evidence;
 use crate::{
     fault::fates::Fates,
     oracle::{Checked, Defect, OracleLevel, OracleSetup, Oracles, Phase, Rule},
@@ -299,8 +300,8 @@ impl<'a, A: Application> World<'a, A> {
     }
 
     /// Adds a sentence to the trace and to explanations.
-    fn note(&mut self, text: impl FnOnce() -> String) {
-        self.watch.note(|| format!("runtime: {}", text()));
+    fn note<F: Into<Evidence>>(&mut self, fact: impl FnOnce() -> F) {
+        self.watch.note(fact);
     }
 
     /// Records the result of a check.
@@ -313,10 +314,7 @@ impl<'a, A: Application> World<'a, A> {
         self.groups.sync_ledgers(&mut self.watch);
         let mut ledger = self.ledger.lock();
         ledger.set_clock(self.watch.events.saturating_sub(1), self.watch.now);
-        if let Some(notes) = &mut ledger.notes {
-            notes.drain(..).for_each(|note| self.watch.note(|| note));
-            self.watch.record_evidence(|| ledger.evidence.drain(..));
-        }
+        self.watch.record_evidence(|| ledger.evidence.drain(..));
         if ledger.checks.is_empty() {
             return;
         }

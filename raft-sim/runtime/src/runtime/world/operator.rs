@@ -11,8 +11,9 @@ use super::{
     settings::oddities,
     tasks::Duty,
 };
+use crate::evidence::Evidence;
+use crate::oracle::About;
 use crate::{
-    explain::words,
     oracle::{Phase, servers},
     process::core::operate::operation_of,
     runtime::{
@@ -102,7 +103,7 @@ impl<'a, A: Application> World<'a, A> {
             return false;
         };
         let Some(node) = self.servers[host].node() else { return false };
-        let phrase = words::operation(operation);
+        let phrase = operation.phrase();
         let planned = self.sizes.node(self.schedule, 0).settings();
 
         match operation_of(operation, node, &planned) {
@@ -144,7 +145,7 @@ impl<'a, A: Application> World<'a, A> {
                 if word & 1 == 0
                     && self.hosts[host].node().is_some_and(|node| node.last().index.0 == 0)
                 {
-                    self.note(|| format!("{node} is restarted and told to join"));
+                    self.note(|| format!("{node} is restarted and told to join").about(&[&node]));
                     self.servers[host].start = Start::Join;
                     self.configure_addresses(host);
                     return self.shut_down(host, 0, None);
@@ -234,7 +235,10 @@ impl<'a, A: Application> World<'a, A> {
         self.watch.oracles = oracles(self.schedule, self.options);
         self.reporter = Reporter::new(LogIndex::ZERO);
         self.servers.forget_commits();
-        self.note(|| format!("a new cluster starts from the backup up to index {}", backup.index));
+        self.note(|| {
+            format!("a new cluster starts from the backup up to index {}", backup.index).about(&[])
+        });
+        self.note(|| Evidence::Rewritten {});
 
         for host in 0..self.servers.len() {
             let Server { id, moves, .. } = self.servers[host];

@@ -9,13 +9,14 @@ use std::{collections::BTreeSet, rc::Rc};
 use raft_core::{Instant, Node};
 use raft_runtime::{
     Handle, Identity, Runtime,
-    engine::{Action, Engine, Entropy, Event as EngineEvent, Level},
+    engine::{Action, Engine, Entropy, Event as EngineEvent},
 };
 
 use super::{
     Event, World,
     alarm::Alarm,
     clients::{Caller, Machine, Script},
+    decisions::Decisions,
     groups::{GroupClients, Opening},
     jobs::Jobs,
     stalls::Stalls,
@@ -23,7 +24,7 @@ use super::{
     view::Processes,
 };
 use crate::{
-    oracle::{Details, Phase, hung_leader::PendingWrite, servers},
+    oracle::{Phase, hung_leader::PendingWrite, servers},
     random::prf::Prf,
     runtime::{Application, ledger::SharedLedger},
     schedule::check::TIME_MAX_NS,
@@ -71,6 +72,7 @@ pub(super) struct Process<'a, A: Application> {
     immediate_timers: usize,
     /// The addresses that the process has tried.
     pub(super) dialed: BTreeSet<String>,
+    pub(super) decisions: Decisions,
     pub(super) jobs: Jobs,
     pub(super) stalls: Stalls,
     pub(super) pending_write: Option<PendingWrite>,
@@ -135,7 +137,9 @@ impl<A: Application> Host<'_, A> {
     /// Passes an event to the engine, if there is one.
     pub(super) fn handle(&mut self, now: Ns, event: EngineEvent) {
         if let Some(process) = &mut self.process {
+            process.decisions.on_event(&event);
             process.engine.handle(Instant(self.clock.local(now) - process.started_at), event);
+            process.decisions.collect(&mut process.engine);
         }
     }
 
@@ -271,6 +275,7 @@ impl<'a, A: Application> World<'a, A> {
             timer: Alarm::default(),
             immediate_timers: 0,
             dialed: BTreeSet::new(),
+            decisions: Decisions::default(),
             jobs: Jobs::default(),
             stalls: Stalls::default(),
             pending_write: None,
@@ -375,9 +380,10 @@ impl<'a, A: Application> World<'a, A> {
 
     /// Checks the turn of the engine on `host`, and carries out its actions until a fault strikes.
     fn finish_turn(&mut self, host: usize, actions: Vec<Action>) {
-        self.count_defences(host);
+        let decisions = self.count_decisions(host);
         let trigger = self.report_steps(host);
         self.check_group_steps(host);
+        self.trace_decisions(host, decisions);
         self.sync_ledger();
         self.check_leadership(host);
         self.check_hung_leader(host);
@@ -401,26 +407,10 @@ impl<'a, A: Application> World<'a, A> {
 
         match self.net.act(self.watch.now, host as u64, action) {
             Some(Action::Run(work)) => self.queue_work(host, work),
-            Some(Action::Log(level, line)) => self.on_log(host, level, &line),
+            Some(Action::Log(level, decided)) => self.on_log(host, level, &decided),
             Some(Action::Stop) => self.on_stop(host),
             _ => {}
         }
-    }
-
-    fn on_log(&mut self, host: usize, level: Level, line: &str) {
-        if let Some(server) = self.servers.get_mut(host) {
-            server.read_damage_report(line);
-            server.replacement.read_log(line);
-        }
-
-        // A dial to a server that has not started yet times out in its handshake.
-        let is_lost = line.starts_with("closed the connection") && !line.contains("handshake");
-        if level == Level::Error || is_lost {
-            let name = &self.hosts[host].name;
-            self.ledger.lock().on_failure(|| Details::quote(format!("{name}: {line}")));
-        }
-
-        self.watch.note(|| format!("log: {}: {line}", self.hosts[host].name));
     }
 
     fn on_stop(&mut self, host: usize) {

@@ -1,6 +1,7 @@
 //! Healing only a majority of the voters at first, which must be enough for progress.
 
 use super::{World, partitions::links_of, servers::Server, tasks::Duty};
+use crate::oracle::About;
 use crate::{oracle::Phase, runtime::Application, units::Ns};
 
 impl<A: Application> World<'_, A> {
@@ -34,7 +35,7 @@ impl<A: Application> World<'_, A> {
         for host in 0..self.servers.len() {
             let id = self.servers[host].id;
             if !self.schedule.core.contains(&id.0) {
-                self.note(|| format!("{id} stays partitioned"));
+                self.note(|| format!("{id} stays partitioned").about(&[&id]));
                 self.partitions.isolate(host);
                 self.cut(links_of(host, self.hosts.len()), Ns::MAX);
             }
@@ -48,7 +49,7 @@ impl<A: Application> World<'_, A> {
         }
 
         self.begin_event("operator", self.operator());
-        self.note(|| "the remaining servers are reconnected".to_owned());
+        self.note(|| "the remaining servers are reconnected".to_owned().about(&[]));
 
         self.partitions.heal(&mut self.net, self.watch.now);
         let mut hosts = self.partitions.take_isolated();

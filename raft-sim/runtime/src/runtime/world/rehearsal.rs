@@ -6,6 +6,7 @@
 use raft_runtime::{Error, store::Storage};
 
 use super::{World, choose, tapes::Tape};
+use crate::oracle::Details;
 use crate::{
     oracle::servers,
     runtime::{
@@ -58,7 +59,9 @@ impl<A: Application> World<'_, A> {
             ("lost power now", self.start_copy(host, &disk, &possible))
         };
 
-        let problem = result.err().map(|reason| format!("if {id} {when}: {reason}"));
+        let problem = result
+            .err()
+            .map(|details| details.within(|reason| format!("if {id} {when}: {reason}")));
         self.watch.record_evidence(|| if problem.is_some() { unsynced } else { None });
         self.record(servers::check_start(id, problem));
     }
@@ -69,17 +72,19 @@ impl<A: Application> World<'_, A> {
         host: usize,
         disk: &Disk,
         possible: &[tape::Disk],
-    ) -> Result<tape::Disk, String> {
+    ) -> Result<tape::Disk, Details> {
         let id = self.servers[host].id;
         let tape = Tape::default();
         let storage = Storage::open(directory(disk), None, self.sizes.storage).map_err(Error::from);
         let started = storage.and_then(|storage| self.open_server(host, storage, &tape));
-        let _engine = started.map_err(|error| error.to_string())?;
+        let _engine = started.map_err(|error| super::damage::details_of(&error))?;
 
-        let (node, log) = tape.take_boot().ok_or("it would consider its files damaged")?;
+        let (node, log) = tape
+            .take_boot()
+            .ok_or_else(|| Details::quote("it would consider its files damaged"))?;
         if self.servers[host].incarnation != Some(log.hard_state().incarnation) {
-            return Err(format!("{id} would start with a new incarnation"));
+            return Err(Details::quote(format!("{id} would start with a new incarnation")));
         }
-        self.reporter.identify_disk(&self.watch, &node, &log, possible)
+        self.reporter.identify_disk(&self.watch, &node, &log, possible).map_err(Details::quote)
     }
 }

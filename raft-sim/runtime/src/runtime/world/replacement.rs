@@ -96,12 +96,9 @@ impl Replacement {
         self.is_damaged_too_early = true;
     }
 
-    /// Notes whether the log `line` of an early replacement says that its repair will not add it.
-    pub(super) fn read_log(&mut self, line: &str) {
-        if self.is_damaged_too_early {
-            self.has_reported_removal |=
-                line.contains("removed during its repair") || line.contains("waits to be added");
-        }
+    /// Notes that the server has logged that its repair will not add it to the cluster.
+    pub(super) const fn on_removal_reported(&mut self) {
+        self.has_reported_removal |= self.is_damaged_too_early;
     }
 
     /// Returns whether the server `id` has to start on an empty directory again, because it was damaged

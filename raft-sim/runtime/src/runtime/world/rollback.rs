@@ -11,6 +11,7 @@
 use raft_core::{Incarnation, LogIndex, Message, Node, NodeId, Output, Role, driver::Step};
 
 use super::{Event, World, damage::Damage, host_of};
+use crate::oracle::About;
 use crate::{
     oracle::{Phase, servers},
     runtime::{Application, fs::Disk},
@@ -114,7 +115,9 @@ impl<A: Application> World<'_, A> {
         }
 
         self.begin_event("operator", host);
-        self.note(|| format!("an old copy of the directory of {id} is put back by mistake"));
+        self.note(|| {
+            format!("an old copy of the directory of {id} is put back by mistake").about(&[&id])
+        });
         self.kill(host, 0);
         self.servers[host].disk = copy.disk;
         self.servers[host].damage = Some(Damage::hidden_rollback());

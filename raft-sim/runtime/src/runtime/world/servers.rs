@@ -21,6 +21,9 @@ use super::{
     settings::Sizes,
     tapes::{GroupTapes, Tape},
 };
+use crate::evidence::Evidence;
+use crate::oracle::About;
+use crate::oracle::Details;
 use crate::{
     fault::fates::Fates,
     oracle::{Observation, coverage::Point, servers},
@@ -344,12 +347,14 @@ impl<A: Application> World<'_, A> {
         if let Some(loss) = &problem {
             self.begin_event("start-failed", host);
             if self.servers[host].may_be_rolled_back() {
-                self.note(|| format!("the directory of {id} has been rolled back: {loss}"));
+                self.note(|| {
+                    format!("the directory of {id} has been rolled back: {loss}").about(&[&id])
+                });
                 self.servers[host].suspect = Some(Suspect::new(&node, loss.clone()));
                 return;
             }
         }
-        self.record(servers::check_start(id, problem));
+        self.record(servers::check_start(id, problem.map(Details::quote)));
 
         let disk = kept.unwrap_or_else(|_| self.reporter.disk_of(&self.watch, &log));
         // A new disk also counts as quarantined until its log has passed the configurations that
@@ -377,7 +382,7 @@ impl<A: Application> World<'_, A> {
         if is_quarantined && !server.was_witness {
             let is_damaged = server.damage.is_some();
             self.record(servers::check_corruption(id, is_damaged, || {
-                format!("{id} is quarantined")
+                Details::quote(format!("{id} is quarantined"))
             }));
         }
     }
@@ -391,7 +396,7 @@ impl<A: Application> World<'_, A> {
         if server.incarnation.take().is_some() {
             let node = server.id;
             self.watch.see(Observation::DiskLost { node });
-            self.note(|| format!("{node} has lost its data"));
+            self.note(|| Evidence::Wiped { n: node.0, next: None });
         }
     }
 
@@ -455,7 +460,7 @@ impl<A: Application> World<'_, A> {
 
         self.begin_event("stopped", host);
         self.report_down(host, Outage::ProcessEnded);
-        self.on_damage_noticed(host, || format!("{id} waits for its repair"));
+        self.on_damage_noticed(host, || Details::quote(format!("{id} waits for its repair")));
     }
 
     /// Kills the process on `host`, possibly in the middle of its disk work, and starts another
@@ -537,7 +542,7 @@ impl<A: Application> World<'_, A> {
 
         let power_loss = outage != Outage::ProcessEnded;
         let writes_lost = u64::from(outage == Outage::PowerLoss { has_lost_writes: true });
-        self.watch.note(|| format!("{id} is down; {writes_lost} writes lost"));
+        self.watch.note(|| Evidence::Down { n: id.0, has_lost_writes: writes_lost > 0 });
         self.watch.see(replica.crashed(power_loss, writes_lost));
     }
 
@@ -557,16 +562,18 @@ impl<A: Application> World<'_, A> {
         let has_failed_machine = server.node().is_some_and(|node| node.apply_halted.is_some());
         let has_disk_failed = server.disk.take_errors() > 0;
         self.note(|| match &result {
-            Ok(()) => format!("{id} has shut down"),
-            Err(error) => format!("{id} stops: {error}"),
+            Ok(()) => format!("{id} has shut down").about(&[&id]),
+            Err(error) => format!("{id} stops: {error}").about(&[&id]),
         });
 
         match result {
             Ok(()) if restart.is_some() => {}
             Err(Error::Store(_)) if self.servers[host].disk.is_deleted() => {}
             Err(Error::Store(error)) if error.is_corruption() => {
-                self.on_damage_noticed(host, || error.to_string());
-                self.servers[host].read_damage_report(&error.to_string());
+                self.on_damage_noticed(host, || {
+                    super::damage::details_of(&Error::Store(error.clone()))
+                });
+                self.servers[host].read_damage_report(&error);
                 self.count(Point::StoppedForDamage);
                 if self.replace_if_beyond_repair(host, &error) {
                     return;

@@ -109,6 +109,7 @@ impl Sizes {
     pub(super) fn engine(&self, seeds: Vec<String>) -> Settings {
         let mut settings = Settings::default();
         settings.seeds = seeds;
+        settings.keeps_decisions = true;
         settings.link_timeout = Duration::from_nanos(self.link_timeout_ns);
         settings.call_timeout = Duration::from_nanos(self.call_timeout_ns);
         settings.session_ttl = Duration::from_nanos(self.session_ttl_ns);

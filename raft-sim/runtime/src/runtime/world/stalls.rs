@@ -2,7 +2,7 @@
 
 use raft_runtime::engine::Queue as WorkQueue;
 
-use crate::{explain::evidence::Obstacle, schedule::strike::Hanging, units::Ns};
+use crate::{evidence::Obstacle, schedule::strike::Hanging, units::Ns};
 
 /// The times until which a process is paused, its disk hangs and its state machine hangs.
 #[derive(Default)]

@@ -1,9 +1,9 @@
 //! Whole runs of the system `runtime`.
 
 use raft_core::Term;
-use raft_sim_engine::trace::note;
 
 use super::{World, partitions::links_of};
+use crate::evidence::{self, Evidence};
 use crate::{
     oracle::{Defect, Phase, Rule},
     outcome::{RunOptions, Verdict},
@@ -41,9 +41,13 @@ fn a_stranded_server_gets_new_addresses_and_every_call_has_an_end_in_the_trace()
     let outcome = system().run(&schedule, &RunOptions { trace: true, ..RunOptions::default() });
     assert_eq!(outcome.verdict, Verdict::Clean);
 
-    let calls =
-        outcome.trace.iter().flat_map(note::texts).filter_map(|note| note.strip_prefix("call "));
-    let ids: Vec<&str> = calls.filter_map(|note| note.split(' ').next()).collect();
+    let facts = outcome.trace.iter().flat_map(|line| evidence::of(&line.rest));
+    let ids: Vec<u64> = facts
+        .filter_map(|fact| match fact {
+            Evidence::Operation { op, .. } => Some(op),
+            _ => None,
+        })
+        .collect();
     assert!(!ids.is_empty());
     for id in &ids {
         assert!(ids.iter().filter(|other| *other == id).count() > 1, "call {id} has no end");
@@ -130,7 +134,7 @@ fn a_false_match_index_is_reported() {
         world.servers[(leader + 1) % 3].replica.as_mut().unwrap().disk.ids.clear();
         world.check_match_indexes(leader);
     });
-    assert!(Defect::MatchBeyondLog.describes(&reason), "{reason}");
+    assert!(reason.starts_with(Defect::MatchBeyondLog.headline()), "{reason}");
 }
 
 #[test]
@@ -152,7 +156,7 @@ fn a_healed_majority_that_makes_no_progress_is_reported() {
         world.cut(links_of(0, 2), u64::MAX);
         world.run_until(u64::MAX);
     });
-    assert!(Defect::NoProgress.describes(&reason), "{reason}");
+    assert!(reason.starts_with(Defect::NoProgress.headline()), "{reason}");
 }
 
 #[test]

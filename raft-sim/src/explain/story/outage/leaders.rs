@@ -208,7 +208,7 @@ fn window(history: &History<'_>, leader: u64, peer: u64, at: Ns) -> String {
 fn source(history: &History<'_>, leader: u64, peer: u64, next: u64, at: Ns) -> Option<String> {
     let base = history.meaning(leader, Field::LogBase, at).number().unwrap_or(0);
     let mode = history.meaning(leader, Field::Replication(peer), at);
-    if next <= base || mode == Meaning::NeedsSnapshot {
+    if next <= base || mode.needs_snapshot() {
         let snapshot = match history.field(leader, Field::SnapshotIndex, at) {
             "" => "none".to_owned(),
             index => format!("one at index {index}"),

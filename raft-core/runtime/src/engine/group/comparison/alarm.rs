@@ -9,6 +9,7 @@ use bytes::Bytes;
 use raft_core::{ClusterId, Instant, LogIndex, Node, NodeId};
 
 use super::{Context, round::Finished};
+use crate::engine::Decision;
 use crate::{
     NotCompared,
     engine::{
@@ -17,8 +18,6 @@ use crate::{
         network::comparison::{ComparisonMessage, Findings, ReplicaId},
     },
 };
-
-pub(super) const ADVICE: &str = "see docs/operate/divergence.md";
 
 #[derive(Default)]
 pub(in crate::engine) struct Alarm {
@@ -101,7 +100,8 @@ impl Alarm {
             true => Level::Error,
             false => Level::Info,
         };
-        context.log(level, comparison.to_string().replace('\n', "; "));
+        let summary = comparison.to_string().replace('\n', "; ");
+        context.decide_at(level, Decision::StatesCompared { summary });
         if comparison.replicas.iter().all(|replica| replica.digest.is_err()) {
             return;
         }
@@ -181,10 +181,8 @@ impl Alarm {
         let index = self.findings.index;
         match after {
             _ if after == before => {}
-            Some(after) => {
-                context.log(Level::Error, format!("at index {index}, {after}; {ADVICE}"))
-            }
-            None => context.log(Level::Info, format!("at index {index}, the replicas agree again")),
+            Some(findings) => context.decide(Decision::StatesDiffer { index, findings }),
+            None => context.decide(Decision::StatesAgree { index }),
         }
 
         if earlier.diverged != self.findings.diverged || earlier.is_split != self.findings.is_split

@@ -30,17 +30,13 @@ use raft_core::{
     rsm::{ComparisonId, Format, PendingDigest, ProtocolHalf},
 };
 
-use self::{
-    alarm::{ADVICE, Alarm},
-    coordinator::Coordinator,
-    participant::Participant,
-    round::Finished,
-};
+use self::{alarm::Alarm, coordinator::Coordinator, participant::Participant, round::Finished};
 pub(super) use self::{
     participant::Digested,
     verification::{RELOADS, ReloadCheck},
 };
 use super::GroupOutput;
+use crate::engine::Decision;
 use crate::{
     Replicated,
     engine::{
@@ -128,8 +124,12 @@ impl Context<'_> {
         self.outputs.push_back(GroupOutput::Comparison(to, Box::new(message)));
     }
 
-    fn log(&mut self, level: Level, line: String) {
-        self.outputs.push_back(GroupOutput::Log(level, line));
+    fn decide(&mut self, decision: Decision) {
+        self.outputs.push_back(GroupOutput::decided(decision));
+    }
+
+    fn decide_at(&mut self, level: Level, decision: Decision) {
+        self.outputs.push_back(GroupOutput::Decided(Some(level), Box::new(decision)));
     }
 }
 
@@ -221,16 +221,12 @@ impl Comparer {
         match finished.reload {
             Reload::Changes => {
                 schedule.disable();
-                let line = "this server no longer compares the replicas automatically, because a \
-                            reload changes the digest of the state";
-                context.log(Level::Info, format!("{line}; {ADVICE}"));
+                context.decide(Decision::DigestUnstable);
             }
             // An operator who asks for a comparison vouches for the digests of such a state.
             Reload::TooLarge if would_blame && finished.is_automatic => {
                 schedule.disable();
-                let line = "this server no longer compares the replicas automatically: their bytes \
-                            differ, and the state is too large to check whether that is harmless";
-                context.log(Level::Warn, format!("{line}; {ADVICE}"));
+                context.decide(Decision::StateTooLarge);
             }
             Reload::NotChecked if would_blame => schedule.retry(),
             _ => {

@@ -6,11 +6,12 @@ use raft_core::{
 };
 
 use super::{Context, ReloadCheck, timeout_ns};
+use crate::engine::Decision;
 use crate::{
     NotCompared, Replicated,
     boundary::{Panic, contain},
     engine::{
-        Level, Queue, Work,
+        Queue, Work,
         group::{GroupOutput, work::Done},
         network::comparison::{Code, ComparisonMessage, Digest, Outcome, Reload},
     },
@@ -146,9 +147,7 @@ impl Participant {
         }
         self.is_hashing = false;
         if let Err(NotCompared::Failed(reason)) = &outcome {
-            let line =
-                format!("cannot compute a digest, so this replica is not compared: {reason}");
-            context.log(Level::Warn, line);
+            context.decide(Decision::DigestFailed { reason: reason.clone() });
         }
 
         if let Some(request) = self.request.as_mut().filter(|request| request.id == id) {

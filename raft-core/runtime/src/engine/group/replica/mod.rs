@@ -42,11 +42,12 @@ use super::{
     state_checks::{FinalState, FinalStateJob},
     work::{Done, MachineWorker, Task, run_file_task},
 };
+use crate::engine::Decision;
 use crate::{
     Error, Replicated, Result,
     boundary::{self, contain},
     engine::{
-        Level, Observer, Queue, Work,
+        Observer, Queue, Work,
         loopback::Loopback,
         network::{
             Failure,
@@ -228,7 +229,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
                 let job = move || run_file_task(&mut lock(&files), task);
                 GroupOutput::Run(Work::new(Queue::Files, Some(self.id), false, job))
             }
-            Todo::Say(line) => GroupOutput::Log(Level::Info, line),
+            Todo::Say(remark) => GroupOutput::decided(Decision::Server { remark }),
             Todo::Tell(Event::Digest(digest)) => {
                 let code = Code { version: self.version(), layout: self.schema.layout() };
                 self.with_comparer(now, |comparer, context| {
@@ -252,15 +253,12 @@ impl<F: Format + Replicated + Send> Replica<F> {
             {
                 Some(GroupOutput::Bootstrapped)
             }
-            Event::Stopped(stop) => Some(GroupOutput::Log(Level::Error, describe_stop(&stop))),
+            Event::Stopped(stop) => Some(GroupOutput::decided(Decision::MachineStopped { stop })),
             Event::Unwritable(reason) => {
-                let line = format!("no snapshot was taken, so the log keeps growing: {reason}");
-                Some(GroupOutput::Log(Level::Error, line))
+                Some(GroupOutput::decided(Decision::StateUnwritable { reason }))
             }
             Event::NeverReadable(index) => {
-                let line =
-                    format!("the command in entry {index} cannot be decoded, and has no effect");
-                Some(GroupOutput::Log(Level::Warn, line))
+                Some(GroupOutput::decided(Decision::CommandUnreadable { index }))
             }
             Event::Ran(ran) => {
                 let subscribers = self.subscribers.get_or_insert_with(Subscribers::new);
@@ -274,17 +272,6 @@ impl<F: Format + Replicated + Send> Replica<F> {
             _ => None,
         }
     }
-}
-
-fn describe_stop(stop: &Stop) -> String {
-    let line = format!("this server applies no more commands: {stop}");
-    if matches!(stop, Stop::Undecodable { .. } | Stop::NewerVersion { .. }) {
-        return line;
-    }
-    format!(
-        "{line}. docs/operate/repair.md describes how to fix or skip a command that crashes the \
-         state machine"
-    )
 }
 
 fn explain(halted: Halted) -> Error {
@@ -384,9 +371,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             }
             Done::Tried(verdicts) => self.on_tried(now, &verdicts),
             Done::File { fact, response, warning } => {
-                if let Some(line) = warning {
-                    self.outputs.push_back(GroupOutput::Log(Level::Warn, line));
-                }
+                self.outputs.extend(warning.map(GroupOutput::decided));
                 if let Some((to, number, reply)) = response {
                     self.queue_response(to, Frame::Operated(number, reply.into()));
                 }

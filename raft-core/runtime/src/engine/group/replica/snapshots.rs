@@ -9,16 +9,14 @@ use raft_core::{
 };
 
 use super::Replica;
+use crate::engine::Decision;
 use crate::{
     Replicated,
-    engine::{
-        Level,
-        group::{
-            GroupOutput,
-            snapshot_builder::{Ending, Stage},
-            snapshot_policy::Due,
-            work::Task,
-        },
+    engine::group::{
+        GroupOutput,
+        snapshot_builder::{Ending, Stage},
+        snapshot_policy::Due,
+        work::Task,
     },
 };
 
@@ -69,11 +67,8 @@ impl<F: Format + Replicated + Send> Replica<F> {
                 self.take(now, Fact::NotSaved(id));
             }
             Ending::NotReplayed { id, base, reason } => {
-                let line = format!(
-                    "cannot build a snapshot from the one at entry {base}, so commands may wait for \
-                     the next attempt: {reason}"
-                );
-                self.outputs.push_back(GroupOutput::Log(Level::Info, line));
+                let decision = Decision::SnapshotNotBuilt { base, reason };
+                self.outputs.push_back(GroupOutput::decided(decision));
                 self.take(now, Fact::NotSaved(id));
             }
         }

@@ -3,10 +3,11 @@
 use raft_core::{Input, Instant, NodeId};
 
 use super::Host;
+use crate::engine::Decision;
 use crate::{
     Error,
     engine::{
-        Access, ConnectionId, Defence, Identity, Level,
+        Access, ConnectionId, Identity,
         host::{
             connections::{
                 handshake_checks::{Admission, may_be},
@@ -168,7 +169,7 @@ impl Host {
             && let Some(error) =
                 replaced_clusters::reason_to_stop(self.greeter.current(), theirs, log_end)
         {
-            self.note(Defence::ClusterReplaced);
+            self.decide(Decision::ClusterReplaced);
             self.failure.get_or_insert(error);
         }
     }
@@ -203,7 +204,7 @@ impl Host {
                 second_cluster::find(self.node(), own, theirs, self.repair.unix_ms(now))
             && may_be(rival, network, connection)
         {
-            self.note(Defence::SecondCluster);
+            self.decide(Decision::SecondCluster { rival });
             self.record.rival = Some(rival);
             self.failure = Some(second_cluster::reason_to_stop(self.node().id(), rival));
         }
@@ -221,11 +222,11 @@ impl Host {
             self.learn_from(node, &theirs);
         }
         if let Some(warning) = self.admission().compare_frame_limits(network, node, &theirs) {
-            self.note(Defence::FrameLimitsDiffer);
-            self.log(Level::Warn, warning);
+            self.decide(Decision::FrameLimitsDiffer { warning });
         }
 
         self.resources.peers.on_open(now, network, connection, node, theirs);
+        self.decide(Decision::PeerConnected { peer: node });
         self.groups.on_link_changed(node);
 
         if let Some(reminder) = self.groups.main.reminder_for(node) {
@@ -274,6 +275,7 @@ impl Host {
         self.needs_refresh |= peer.is_some();
 
         if let Some(node) = self.resources.peers.on_closed(now, network.timeout_ns(), *connection) {
+            self.decide(Decision::PeerDisconnected { peer: node });
             self.groups.main.record_progress();
             self.resources.messages.forget(node);
             self.groups.on_link_changed(node);
@@ -287,21 +289,25 @@ impl Host {
         }
 
         let remote = peer.map_or_else(|| address.clone(), |node| format!("{node} at {address}"));
-        self.note_failure(&remote, failure);
+        self.note_failure(&remote, failure, closed.was_open);
     }
 
-    pub(in crate::engine) fn note_failure(&mut self, remote: &str, failure: &Failure) {
-        match failure.kind {
-            FailureKind::Ended => {}
-            FailureKind::Garbage => self.note(Defence::GarbageReceived),
-            FailureKind::Slow => self.note(Defence::SlowConnection),
-            FailureKind::Unauthenticated => self.note(Defence::UnauthenticatedConnection),
-            FailureKind::Foreign => self.note(Defence::ForeignConnection),
-            FailureKind::Excess => self.note(Defence::ExcessConnection),
+    pub(in crate::engine) fn note_failure(
+        &mut self,
+        remote: &str,
+        failure: &Failure,
+        was_open: bool,
+    ) {
+        let kind = failure.kind;
+        if kind == FailureKind::Ended {
+            return;
         }
 
-        if self.meters.counters.count_failure(failure.kind) {
-            self.log(Level::Warn, format!("closed the connection with {remote}: {failure}"));
+        let is_notable = self.meters.counters.count_failure(kind);
+        if is_notable || self.resources.outbox.has_listener() {
+            let (remote, reason) = (remote.into(), failure.to_string());
+            let decision = Decision::ConnectionFailed { remote, kind, reason, was_open };
+            self.resources.outbox.decide_quietly(decision, is_notable);
         }
     }
 }

@@ -5,8 +5,8 @@ use std::mem;
 use raft_core::{Incarnation, Instant, LogIndex, Membership, client::protocol::Book};
 
 use super::Host;
+use crate::engine::Decision;
 use crate::engine::{
-    Level,
     host::{
         Finding,
         lifecycle::{host_record::RepairRecord, join_check::JoinCheck},
@@ -116,8 +116,7 @@ impl Host {
         self.record.restore_first_disk(disk);
 
         if had_seat && !self.may_enter {
-            let line = "this node has been removed during its repair; stop it, or see docs/operate/repair.md";
-            self.log(Level::Warn, line.into());
+            self.decide(Decision::RemovedDuringRepair);
         }
     }
 
@@ -189,8 +188,7 @@ impl Host {
     }
 
     fn begin_return(&mut self) {
-        let line = "this node has been removed before it started, and asks to be added again";
-        self.log(Level::Info, line.into());
+        self.decide(Decision::ReturnBegun);
 
         self.record.is_returning = true;
         self.may_enter = false;
@@ -220,9 +218,7 @@ impl Host {
     /// Has the leader treat the other disk like a corrupt one. It then proves that the other members have a
     /// quorum, keeps the role, and revokes no certificate.
     fn replace_lost_disk(&mut self) {
-        let line = "the cluster knows another disk of this node, which counts as lost; this node is \
-                    rebuilt from its peers once they have a quorum";
-        self.log(Level::Warn, line.into());
+        self.decide(Decision::DiskCountsAsLost);
 
         let description = "it has started with an empty data directory".into();
         self.record.repair = Some(RepairRecord { description, seat: None });

@@ -10,9 +10,10 @@ use raft_core::{
 };
 
 use super::{Host, Phase};
+use crate::engine::Decision;
 use crate::{
     engine::{
-        Access, ConnectionId, Defence, Level,
+        Access, ConnectionId,
         group::Caller,
         host::{
             connections::access_control,
@@ -113,12 +114,8 @@ impl Host {
     }
 
     fn note_forbidden(&mut self) {
-        self.note(Defence::RequestForbidden);
-        if self.meters.counters.count_forbidden() {
-            let line = "rejected an administrative request, because the client's certificate was \
-                        not issued for administration";
-            self.log(Level::Warn, line.into());
-        }
+        let is_notable = self.meters.counters.count_forbidden();
+        self.resources.outbox.decide_quietly(Decision::RequestForbidden, is_notable);
     }
 
     /// Passes a request to the main group, and records the removals that it causes.
@@ -130,7 +127,7 @@ impl Host {
         frame: BytesMut,
     ) -> Result<(), Failure> {
         if let Some(refusal) = self.refusal_of(&frame) {
-            self.note(Defence::RequestRefused);
+            self.decide(Decision::RequestRefused);
             self.resources.lend(now, network).respond(self.groups.main.id, from, refusal);
             return Ok(());
         }
@@ -240,7 +237,11 @@ impl Host {
             }
             // The peer closes the connection. Until then, its greeting shows the member's disk.
             Control::Rejected(reason) => {
-                self.note_failure(&from.to_string(), &Failure::new(FailureKind::Foreign, reason));
+                self.note_failure(
+                    &from.to_string(),
+                    &Failure::new(FailureKind::Foreign, reason),
+                    true,
+                );
             }
             Control::NeedsEntryAfter(index) => self.groups.main.ensure_entry_after(now, index),
             _ => {}
@@ -305,7 +306,7 @@ impl Host {
             let is_accepted =
                 envelope.from == from && self.dispatch(now, network).on_message(envelope);
             if !is_accepted {
-                self.note(Defence::MessageRejected);
+                self.decide(Decision::MessageRejected { from });
                 self.meters.counters.rejected_messages += 1;
             }
         }

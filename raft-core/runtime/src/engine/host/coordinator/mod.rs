@@ -42,10 +42,12 @@ use super::{
     saves::Save,
     services::Resources,
 };
+use crate::engine::Decided;
+use crate::engine::Decision;
 use crate::{
     Error, Result,
     engine::{
-        Action, Completion, Defence, Level, Metric,
+        Action, Completion, Metric,
         group::Conflict,
         network::{Network, frame::Greeting},
     },
@@ -179,16 +181,12 @@ impl Host {
         self.leadership.wait(reply);
     }
 
-    pub(in crate::engine) fn log(&mut self, level: Level, line: String) {
-        self.resources.outbox.log(level, line);
+    pub(in crate::engine) fn decide(&mut self, decision: Decision) {
+        self.resources.outbox.decide(decision);
     }
 
-    pub(in crate::engine) fn note(&mut self, defence: Defence) {
-        self.resources.outbox.note(defence);
-    }
-
-    pub(in crate::engine) fn take_defence(&mut self) -> Option<Defence> {
-        self.resources.outbox.take_defence()
+    pub(in crate::engine) fn take_decision(&mut self) -> Option<Decided> {
+        self.resources.outbox.take_decision()
     }
 
     pub(in crate::engine) fn poll(&mut self) -> Option<Action> {
@@ -253,7 +251,7 @@ impl Host {
         self.groups.main.group.tick(now);
         self.groups.main.group.begin_turn(now);
         if let Some((group, file)) = self.resources.disk.take_corrupt_snapshot() {
-            self.note(Defence::SnapshotCorrupt);
+            self.decide(Decision::SnapshotCorrupt);
             self.dispatch(now, network).replace_snapshot(group, file);
         }
         self.repair_entries(now, network)?;
@@ -302,7 +300,7 @@ impl Host {
         let Resources { peers, disk, outbox, .. } = &mut self.resources;
         match notice {
             Notice::JobStarted => {}
-            Notice::Log(level, line) => outbox.log(level, line),
+            Notice::Decided(level, decision) => outbox.decide_at(level, None, *decision),
             Notice::Addresses(book) => {
                 self.addresses.replicate(book, |node| peers.greeting(node).is_some());
                 self.proposals.on_addresses_applied();
@@ -436,17 +434,12 @@ impl Host {
     fn on_space_checked(&mut self, now: Instant, network: &mut Network, was_low: bool) {
         let is_low = self.resources.disk.is_low();
         if is_low != was_low {
-            if is_low {
-                self.log(Level::Warn, "the disk is nearly full; free some space".into());
-            } else {
-                self.log(Level::Info, "the disk has room again".into());
-            }
+            self.decide(if is_low { Decision::DiskLow } else { Decision::DiskFreed });
             self.groups.set_out_of_space(is_low);
             self.needs_refresh = true;
         }
 
         if is_low {
-            self.note(Defence::DiskLow);
             self.dispatch(now, network).hand_over();
         }
     }
@@ -460,6 +453,7 @@ impl Host {
         let have_groups_retired =
             self.is_held() || self.named_groups_mut().is_none_or(|groups| groups.retire(now));
         if have_groups_retired {
+            self.decide(Decision::RetirementBegun);
             self.phase = Phase::Retiring;
             self.groups.main.retire(now);
         }
@@ -477,7 +471,7 @@ impl Host {
         }
         match &self.failure {
             _ if self.repair.has_next_step() => self.disconnect(now, network),
-            Some(failure) => self.log(Level::Error, failure.to_string()),
+            Some(failure) => self.decide(Decision::Stopped { error: failure.clone() }),
             None => self.close_storage(),
         }
 

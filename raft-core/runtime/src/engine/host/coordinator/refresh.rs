@@ -9,13 +9,13 @@ use raft_core::{
 };
 
 use super::Host;
+use crate::engine::Decision;
 use crate::{
     Error, Result,
     engine::{
-        Defence, Level,
         host::{
             lifecycle::{
-                bootstrap::{Decision, PendingBootstrap},
+                bootstrap::{PendingBootstrap, Step},
                 leader_proposals::founding,
                 replaced_clusters,
             },
@@ -30,12 +30,6 @@ use crate::{
     request::command::CommandReply,
     util::earliest,
 };
-
-/// The warning at a bootstrap without `init`, which may also follow a loss of data.
-const NEW_CLUSTER: &str = "a new, empty cluster has been created, because no initial member has \
-                           data. If this is not the cluster's first start, stop the servers and \
-                           check their data directories. docs/operate/members.md shows how to require \
-                           the command `init`";
 
 impl Host {
     /// Adds addresses that another server has reported.
@@ -255,43 +249,33 @@ impl Host {
 
         let decision = match pending.decide(now, &self.resources.peers, false) {
             // Joining would discard the backup.
-            Decision::Abandon(node) if self.may_enter && pending.has_backup() => {
-                Decision::Wait(format!(
-                    "this node has a restored backup, but {node} belongs to an existing cluster; stop the \
+            Step::Abandon(node) if self.may_enter && pending.has_backup() => Step::Wait(format!(
+                "this node has a restored backup, but {node} belongs to an existing cluster; stop the \
                      servers of that cluster, or delete this node's directory to join it"
-                ))
-            }
+            )),
             decision => decision,
         };
 
         match decision {
-            Decision::Wait(reason) => {
+            Step::Wait(reason) => {
                 if pending.wait(now, &reason) {
-                    self.note(Defence::BootstrapDelayed);
-                    self.log(Level::Warn, reason);
+                    self.decide(Decision::BootstrapDelayed { reason });
                 }
                 return Ok(());
             }
-            Decision::Restage(file, start) => {
+            Step::Restage(file, start) => {
                 pending.begin_restaging();
                 self.resources.outbox.run(self.resources.disk.restage_backup(file, start));
                 return Ok(());
             }
-            Decision::Abandon(node) if self.may_enter => {
-                self.log(
-                    Level::Info,
-                    format!("{node} belongs to a cluster, which this node joins"),
-                );
+            Step::Abandon(node) if self.may_enter => {
+                self.decide(Decision::JoinBegun { member: node });
                 self.record.is_joining = true;
             }
-            Decision::Abandon(node) => {
-                let line = format!(
-                    "{node} already belongs to a cluster, so this node waits to be added to it"
-                );
-                self.note(Defence::BootstrapAbandoned);
-                self.log(Level::Warn, line);
+            Step::Abandon(node) => {
+                self.decide(Decision::BootstrapAbandoned { member: node });
             }
-            Decision::Bootstrap(arguments) => {
+            Step::Bootstrap(arguments) => {
                 self.create_cluster(now, arguments)?;
             }
         }
@@ -311,21 +295,21 @@ impl Host {
         };
 
         match decision {
-            Some(Decision::Bootstrap(arguments)) => {
+            Some(Step::Bootstrap(arguments)) => {
                 let created = self.create_cluster(now, arguments);
                 self.bootstrap = None;
                 self.needs_refresh = true;
                 if let Err(error) = created {
                     return CommandReply::Declined(self.failure.insert(error).to_string());
                 }
-                self.log(Level::Info, "an operator has created the cluster".into());
+                self.decide(Decision::ClusterInitialised);
                 CommandReply::Begun
             }
-            Some(Decision::Restage(..)) => {
+            Some(Step::Restage(..)) => {
                 self.needs_refresh = true;
                 CommandReply::NotYet("the restored backup is being copied".into())
             }
-            Some(Decision::Wait(reason)) => CommandReply::NotYet(reason),
+            Some(Step::Wait(reason)) => CommandReply::NotYet(reason),
             None if is_new && peers.connected().all(|(_, peer)| peer.cluster_id().is_none()) => {
                 CommandReply::Declined(format!(
                     "{me} waits to enter an existing cluster; send `init` to an initial member"
@@ -349,7 +333,7 @@ impl Host {
                 version.map(|version| founding(version, is_restored, self.raises_restored));
             if is_automatic && !is_restored {
                 self.record.may_be_accident = true;
-                self.log(Level::Warn, NEW_CLUSTER.into());
+                self.decide(Decision::ClusterCreated);
             }
         }
         Ok(())
@@ -363,14 +347,8 @@ impl Host {
             && !replaces_itself
             && self.report(now).is_other_disk_member()
         {
-            self.note(Defence::OtherDiskIsMember);
             self.has_warned_of_disk = true;
-            let me = self.node().id();
-            let line = format!(
-                "the cluster knows another disk of {me}, so this node cannot vote; check --data. If \
-                 that disk is lost, remove the node from the cluster and add it again"
-            );
-            self.log(Level::Error, line);
+            self.decide(Decision::OtherDiskIsMember { node: self.node().id() });
         }
     }
 }

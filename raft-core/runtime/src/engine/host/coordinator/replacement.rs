@@ -5,15 +5,15 @@ use std::sync::Arc;
 use raft_core::{Instant, NodeId};
 
 use super::{Host, Phase};
+use crate::engine::Decision;
+use crate::engine::decision::describe;
+use crate::engine::host::lifecycle::host_record::HostRecord;
 use crate::{
     Error, Result,
     engine::{
-        Defence, Level,
         group::Group,
         host::{
-            lifecycle::host_record::HostRecord,
-            repair::damaged_server::{Notice, describe},
-            services::Resources,
+            lifecycle::host_record::HostRecord, repair::damaged_server::Notice, services::Resources,
         },
         network::{
             Failure, FailureKind, Network,
@@ -67,16 +67,17 @@ impl Host {
 
     /// Gives up any repair, because the data directory was deleted.
     pub(super) fn on_gone(&mut self, gone: StoreError) {
-        if self.repair.has_next_step() && self.has_ended() {
-            self.log(Level::Error, gone.to_string());
-        }
-        self.note(Defence::DirectoryGone);
+        // A host that is still running logs the error when it ends.
+        let is_notable = self.repair.has_next_step() && self.has_ended();
+        let gone = Arc::new(gone);
+        let decision = Decision::DirectoryGone { error: Arc::clone(&gone) };
+        self.resources.outbox.decide_quietly(decision, is_notable);
         self.repair.cancel();
-        self.failure = Some(gone.into());
+        self.failure = Some(Error::Store(gone));
     }
 
     /// Records that the node is now a stand-in for one whose data has this `damage`.
-    pub(super) fn begin_waiting(&mut self, damage: &StoreError) {
+    pub(super) fn begin_waiting(&mut self, damage: &Arc<StoreError>) {
         self.repair.on_stand_in_started(damage, &mut self.record, &mut self.resources.outbox);
         self.bootstrap = None;
         self.entry_repair.clear();
@@ -88,7 +89,12 @@ impl Host {
         let Some(greeting) = self.resources.peers.greeting(from) else { return };
         let listed_disk = greeting.hello.disks.get(&self.node().id()).copied();
         let notice = Notice { roles, listed_disk };
+        let seat = |record: &HostRecord| record.repair.as_ref().and_then(|repair| repair.seat);
+        let claimed = seat(&self.record);
         self.repair.on_rebuild(&notice, self.may_enter, &mut self.record);
+        if let Some(seat) = seat(&self.record).filter(|seat| Some(*seat) != claimed) {
+            self.decide(Decision::RoleLearned { from, is_voter: seat.is_voter });
+        }
 
         if self.may_enter && self.is_repairing() {
             // The node has its role now, and must not undo a later removal.
@@ -127,8 +133,7 @@ impl Host {
         let group = match group {
             Ok(group) => group,
             Err(error) => {
-                self.note(Defence::RepairFailed);
-                self.log(Level::Error, format!("the repair has failed: {error}"));
+                self.decide(Decision::RepairFailed { error: error.clone() });
                 self.failure = Some(error);
                 return;
             }

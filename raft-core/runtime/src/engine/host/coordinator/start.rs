@@ -10,11 +10,13 @@ use raft_core::{
 use rand::{Rng, RngExt};
 
 use super::{Host, Phase};
+use crate::engine::Decision;
+use crate::engine::host::outbox::Outbox;
 use crate::{
     Error, Replicated, Result,
     boundary::contain,
     engine::{
-        Defence, Level, ServerSettings, Settings, Start,
+        ServerSettings, Settings, Start,
         group::{Group, Replica, Requester, capture_initial, check_loaded},
         host::{
             connections::{
@@ -142,15 +144,14 @@ impl Host {
         group.expect_state(&startup.record.final_state);
 
         let greeter = Greeter::new(settings.cluster.clone(), random.random());
+        let outbox = Outbox::new(settings.keeps_decisions);
         let mut host =
-            Self::assemble(greeter, own, storage, Box::new(group), repair, startup, unix_ms)?;
+            Self::assemble(greeter, own, storage, Box::new(group), repair, startup, outbox)?;
         if damage.is_none() {
             host.entry_repair.on_found(corrupt, &mut host.resources.outbox);
         }
         if drops_observer {
-            let line = "this server records nothing until it is restarted, because its log has corrupt \
-                        entries";
-            host.log(Level::Warn, line.into());
+            host.decide(Decision::RecordingSuspended);
         }
         Ok(host)
     }
@@ -163,8 +164,9 @@ impl Host {
         group: Box<dyn Group>,
         repair: Repair,
         startup: Startup,
-        unix_ms: u64,
+        outbox: Outbox,
     ) -> Result<Self> {
+        let unix_ms = repair.unix_ms(Instant(0));
         let Startup { saved_record, record, bootstrap, join_check, corrupt_backup } = startup;
         let id = group_of(&greeter.current().hello.cluster);
         let damage = storage.damage().cloned();
@@ -181,7 +183,7 @@ impl Host {
                 peers: Default::default(),
                 messages: Messages::new(own.options.level),
                 disk: Disk::new(storage, id),
-                outbox: Default::default(),
+                outbox,
             },
             clients: Clients::new(own.clients_max),
             access: AccessControl::new(own.is_administrative),
@@ -218,21 +220,13 @@ impl Host {
 
         let has_joined = !host.groups.main.is_blank() && !host.record.is_joining;
         if own.start == Start::Join && !own.joins_automatically && has_joined && !host.is_held() {
-            let line =
-                "this node has data, so it uses the addresses to join only to find its peers";
-            host.log(Level::Info, line.into());
+            host.decide(Decision::JoinUnneeded);
         }
         if resumes_join {
-            let line = "this node continues to join once it reaches a member's advertised address";
-            host.log(Level::Info, line.into());
+            host.decide(Decision::JoinResumed);
         }
         if let Some(error) = corrupt_backup {
-            let line = format!(
-                "{error}. This node waits for the data of the other members. Unless a majority has \
-                 an intact copy, stop this node, delete its directory and restore the backup again"
-            );
-            host.note(Defence::BackupCorrupt);
-            host.log(Level::Error, line);
+            host.decide(Decision::BackupCorrupt { error });
         }
         Ok(host)
     }

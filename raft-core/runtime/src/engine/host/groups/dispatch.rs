@@ -16,10 +16,11 @@ use super::{
     member::Member,
     table::{TRANSFERS_MAX, Table},
 };
+use crate::engine::Decision;
 use crate::{
     Result,
     engine::{
-        ConnectionId, Defence,
+        ConnectionId,
         catalogue::Batch,
         group::Caller,
         host::{
@@ -117,6 +118,11 @@ impl<'a> Dispatch<'a> {
 
         let mut news = io.shared.registrar.catch_up(io.hosts.id(), has_catalogue);
         news.concerns_all |= io.shared.is_removed != was_removed;
+        if io.outbox.has_listener() {
+            for row in news.groups.iter().filter_map(|id| io.shared.registrar.row(*id)) {
+                io.outbox.decide_in(&row.name, Decision::CatalogueRead);
+            }
+        }
         table.on_catalogue_news(news, &mut io);
 
         table.turn(&mut io);
@@ -209,8 +215,9 @@ impl<'a> Dispatch<'a> {
         }
 
         let (table, io) = self.named()?;
-        io.outbox.note(Defence::ReplicaRolledBack);
-        Some(format!("in the group `{}`, {loss}", table.member(id)?.config.name))
+        let name = &table.member(id)?.config.name;
+        io.outbox.decide_in(name, Decision::ReplicaRolledBack { leader: from });
+        Some(format!("in the group `{name}`, {loss}"))
     }
 
     /// Handles a frame of a snapshot transfer from the host `from`.
@@ -292,12 +299,22 @@ impl Io<'_> {
         }
 
         let shared = &mut *self.shared;
-        let batch = shared.registrar.poll(self.now, self.hosts, leader, &mut shared.random)?;
-        if leader == self.hosts.id() {
-            return Some(batch.clone());
+        let batch =
+            shared.registrar.poll(self.now, self.hosts, leader, &mut shared.random)?.clone();
+        if self.outbox.has_listener() {
+            for (id, change) in &batch.changes {
+                let name = shared.registrar.row(*id).map(|row| row.name);
+                let decision =
+                    Decision::CatalogueAsked { leader, change: super::registrar::topic_of(change) };
+                self.outbox.decide_at(None, name.as_deref(), decision);
+            }
         }
 
-        let signal = Signal::Batch(postcard::to_vec(batch).ok()?.into());
+        if leader == self.hosts.id() {
+            return Some(batch);
+        }
+
+        let signal = Signal::Batch(postcard::to_vec(&batch).ok()?.into());
         self.send_signal(leader, &signal);
         None
     }

@@ -17,7 +17,8 @@ use raft_core::{
 use rand::RngExt;
 
 use super::{Io, member::Member};
-use crate::engine::{Defence, network::routed::GroupSignal};
+use crate::engine::Decision;
+use crate::engine::network::routed::GroupSignal;
 
 /// The time without activity before a leader offers to go idle, and between its offers.
 const QUIET_HEARTBEATS: u64 = 2;
@@ -236,7 +237,10 @@ impl Member {
         match (&envelope.message, state) {
             // The sender was left over when an earlier group of this name was deleted.
             _ if is_other_cluster => {
-                io.outbox.note(Defence::OtherGenerationHeard);
+                io.outbox.decide_in(
+                    &self.config.name,
+                    Decision::OtherGenerationHeard { from: envelope.from },
+                );
                 return false;
             }
             // The leader sends heartbeats until all members have accepted its offer.

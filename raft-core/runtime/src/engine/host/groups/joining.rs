@@ -9,8 +9,8 @@ use super::{
     member::Member,
     registrar::{Mode, Registrar},
 };
+use crate::engine::Decision;
 use crate::engine::{
-    Defence, Level,
     catalogue::Change,
     host::lifecycle::role_assignment::{Claim, Probe, prepare_seat},
     network::{frame::Seat, routed::GroupSignal},
@@ -61,9 +61,7 @@ impl Member {
         let pause = PAUSE_HEARTBEATS_MAX.min(joining.requests);
         joining.ask_at = io.now.plus(node.options().heartbeat_ns.saturating_mul(pause));
         if joining.requests == PAUSE_HEARTBEATS_MAX {
-            let line = "this replica does not have its role yet; check that the group exists and \
-                        has a leader, and that this host is in the cluster of hosts";
-            io.log(Level::Warn, &self.config.name, line);
+            io.outbox.decide_in(&self.config.name, Decision::ReplicaLacksRole);
         }
 
         if joining.is_removed || self.learners.was_removed(node, node.id(), incarnation) {
@@ -121,7 +119,7 @@ impl Member {
             _ => Entrance::Done,
         };
         self.must_check_row = true;
-        io.log(Level::Info, &self.config.name, "this replica has been removed while it joined");
+        io.outbox.decide_in(&self.config.name, Decision::ReplicaRemovedEarly);
     }
 
     /// Handles the request of the replica with this `incarnation` on the host `node`.
@@ -143,7 +141,7 @@ impl Member {
         }
 
         if is_outdated || was_removed || !is_wanted {
-            io.outbox.note(Defence::ClaimIgnored);
+            io.outbox.decide_in(&self.config.name, Decision::ClaimIgnored { peer: node });
             return;
         } else if leader.role() != Role::Leader {
             return;
@@ -163,7 +161,9 @@ impl Member {
 
         // The claimant's next request repeats a step that has failed.
         let claim = Claim { node, incarnation, seat };
-        let _ = claim.advance(now, self.replica.group.as_mut(), probe);
+        if let Ok(Some(step)) = claim.advance(now, self.replica.group.as_mut(), probe) {
+            io.outbox.decide_in(&self.config.name, Decision::SeatChanged { peer: node, step });
+        }
     }
 
     /// Returns whether the catalogue allows a role for the replica with this `incarnation` on `host`.

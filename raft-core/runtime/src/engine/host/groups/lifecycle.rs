@@ -15,11 +15,12 @@ use super::{
     removal::removed_host,
     table::Table,
 };
+use crate::engine::Decision;
 use crate::{
     Error, GroupConfig, Result,
     boundary::contain,
     engine::{
-        Defence, Level, Queue,
+        Queue,
         catalogue::Change,
         client::ReplicaNews,
         group::{Conflict, FinalStateJob, Group},
@@ -142,6 +143,7 @@ impl Entry {
                 stage @ (Stage::Queued(_) | Stage::Loading(_)) => break stage,
                 stage if self.in_flight > 0 => break stage,
                 Stage::Booting(group, seed) => {
+                    io.outbox.decide_in(&self.config.name, Decision::ReplicaStarted);
                     let record = stored.get(&id).and_then(|stored| stored.record.as_ref());
                     let config = self.config.clone();
                     let channel = self.channel.unwrap_or_default();
@@ -208,7 +210,7 @@ impl Entry {
         io: &mut Io<'_>,
     ) -> Option<Result<()>> {
         if io.shared.is_removed {
-            io.outbox.note(Defence::ReplicaSuspended);
+            io.outbox.decide_in(&self.config.name, Decision::ReplicaSuspended);
             self.is_suspended = true;
             return Some(Err(removed_host(self.name())));
         }
@@ -282,7 +284,8 @@ impl Entry {
 
     pub(super) fn ended(&self, result: Result<()>, io: &mut Io<'_>) -> Stage {
         if let Err(error) = &result {
-            io.log(Level::Error, &self.config.name, &format!("the replica has stopped: {error}"));
+            io.outbox
+                .decide_in(&self.config.name, Decision::ReplicaStopped { error: error.clone() });
         }
         Stage::Ended(result)
     }

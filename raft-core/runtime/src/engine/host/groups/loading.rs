@@ -17,10 +17,11 @@ use super::{
     rows::given_up,
     table::Table,
 };
+use crate::engine::Decision;
 use crate::{
     Result,
     boundary::contain,
-    engine::{Level, Queue, host::repair::damaged_server::blank_disk},
+    engine::{Queue, host::repair::damaged_server::blank_disk},
     error::loading_panicked,
     store::BlankState,
 };
@@ -91,9 +92,7 @@ impl Table {
             Ok(true) => return false,
             Ok(false) if knows_rows => {}
             Ok(false) => {
-                let line = "this recovered replica waits for a quorum of the hosts; if they have \
-                            lost their majority, call `Maintenance::recover_groups`";
-                io.log(Level::Info, name, line);
+                io.outbox.decide_in(name, Decision::ReplicaAwaitsHosts);
             }
             Err(error) => {
                 entry.stage = entry.ended(Err(error), io);

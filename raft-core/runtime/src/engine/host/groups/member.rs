@@ -9,10 +9,11 @@ use super::{
     Io, crowding::Pace, dormant::SeedResult, entrance::Entrance, idle::Idling,
     learners::KnownLearners, record::Record, restore::Restaging,
 };
+use crate::engine::Decision;
 use crate::{
     GroupConfig, Result,
     engine::{
-        Defence, Level,
+        Level,
         client::ReplicaNews,
         group::Group,
         host::{
@@ -171,8 +172,7 @@ impl Member {
         if let Some(warning) =
             io.shared.configured.compare(now, group, self.configured_since, io.hosts)
         {
-            io.outbox.note(Defence::SettingsIgnored);
-            io.log(Level::Warn, &self.config.name, &warning);
+            io.outbox.decide_in(&self.config.name, Decision::SettingsIgnored { warning });
         }
 
         // The leader may have been down while these settings were made.
@@ -222,12 +222,13 @@ impl Member {
         let node = self.replica.node();
         match notice {
             Notice::JobStarted => *in_flight += 1,
-            Notice::Log(level, line) => {
+            Notice::Decided(level, decision) => {
                 // The elections of thousands of groups would hide everything else.
                 let is_sound =
                     node.lifecycle() == Lifecycle::Running && node.apply_halted().is_none();
-                let level = if level == Level::Info && is_sound { Level::Debug } else { level };
-                io.log(level, &self.config.name, &line);
+                let level =
+                    if level == Some(Level::Info) && is_sound { Some(Level::Debug) } else { level };
+                io.outbox.decide_at(level, Some(&self.config.name), *decision);
             }
             Notice::Changed => {
                 self.must_check_row = true;

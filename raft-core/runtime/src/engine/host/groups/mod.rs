@@ -97,7 +97,7 @@ use super::{
 use crate::{
     GroupStatus, Result,
     engine::{
-        GroupObservers, Level, ServerSettings, Settings,
+        GroupObservers, ServerSettings, Settings,
         catalogue::{Catalogue, Change, SharedCatalogue},
         client::{ReplicaNews, ReplicaRequest},
         network::{
@@ -179,10 +179,6 @@ impl Io<'_> {
     fn is_member_of_hosts(&self) -> bool {
         self.hosts.configuration_in_force_ref().incarnation(self.hosts.id()) == self.incarnation
             && self.hosts.membership() != Membership::Removed
-    }
-
-    fn log(&mut self, level: Level, group: &str, line: &str) {
-        self.outbox.log(level, format!("group `{group}`: {line}"));
     }
 
     const fn services(&mut self) -> Services<'_> {

@@ -8,10 +8,11 @@ use std::collections::BTreeSet;
 use raft_core::{ClusterId, GroupId, LogPosition};
 
 use super::{Io, dormant::SeedResult, log::Done, member::Member};
+use crate::engine::Decision;
 use crate::{
     Error,
     engine::{
-        Level, Queue,
+        Queue,
         catalogue::{Change, Row},
     },
     store::{Archive, Seed},
@@ -74,8 +75,10 @@ impl Member {
     /// Continues the creation. A replica whose backup is gone gets the data from the group's leader.
     pub(super) fn on_restaged(&mut self, seed: Box<SeedResult>, io: &mut Io<'_>) {
         if let Err(error) = &*seed {
-            let line = format!("{error}; this replica waits for the data of the other members");
-            io.log(Level::Error, &self.config.name, &line);
+            io.outbox.decide_in(
+                &self.config.name,
+                Decision::ReplicaLacksBackup { error: error.clone() },
+            );
         }
 
         self.restaging = Restaging::Idle;

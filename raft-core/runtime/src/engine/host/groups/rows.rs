@@ -13,10 +13,10 @@ use super::{
     registrar::{Mode, News},
     table::Table,
 };
+use crate::engine::Decision;
 use crate::{
     Error, Result,
     engine::{
-        Defence, Level,
         catalogue::{Change, Holder, Row},
         network::frame::Seat,
     },
@@ -120,7 +120,7 @@ impl Table {
             if !holder.is_lost
                 && record.is_none_or(|record| record.incarnation != holder.incarnation)
             {
-                io.outbox.note(Defence::ReplicaLost);
+                io.outbox.decide_in(&row.name, Decision::ReplicaLost);
                 io.shared.registrar.submit(id, Change::Lose(holder.incarnation));
             }
         } else if is_missing && row.is_live() && holder.is_wanted() {
@@ -164,8 +164,7 @@ impl Table {
         if entry.channel.is_some() {
             self.displaced.insert(id);
         }
-        io.outbox.note(Defence::ReplicaDoomed);
-        io.log(Level::Info, name, "this host deletes its replica, as an operator has asked");
+        io.outbox.decide_in(name, Decision::ReplicaDoomed);
     }
 }
 
@@ -210,7 +209,7 @@ impl Member {
         let is_complete = io.shared.registrar.read(|catalogue| catalogue.is_complete());
 
         if holder.is_some_and(|holder| holder.is_given_up) || !is_listed && is_complete {
-            io.outbox.note(Defence::ReplicaGivenUp);
+            io.outbox.decide_in(&self.config.name, Decision::ReplicaGivenUp);
             self.is_given_up = true;
             return Err(given_up(&self.config.name));
         } else if row.as_ref().is_some_and(|row| self.has_missed_recovery(row)) {

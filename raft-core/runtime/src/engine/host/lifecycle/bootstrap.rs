@@ -47,11 +47,11 @@ pub(in crate::engine::host) struct PendingBootstrap {
     obstacle: String,
     /// The position from which the start follows the clock, if the cluster is restored.
     earliest: Option<LogPosition>,
-    /// Whether the work for [`Decision::Restage`] is in flight.
+    /// Whether the work for [`Step::Restage`] is in flight.
     is_restaging: bool,
 }
 
-pub(in crate::engine::host) enum Decision {
+pub(in crate::engine::host) enum Step {
     Bootstrap(Bootstrap),
     /// The given peer is in a cluster that has moved past its initial configuration, or was
     /// bootstrapped with other members or disks.
@@ -163,18 +163,18 @@ impl PendingBootstrap {
         now: Instant,
         peers: &Peers,
         is_requested: bool,
-    ) -> Decision {
+    ) -> Step {
         if self.listens_until.is_some_and(|until| until <= now) {
             self.listens_until = None;
         }
         if self.proposal.data == CORRUPT_BACKUP {
             let reason =
                 "waiting for the data of the other members, because this node's backup is corrupt";
-            return Decision::Wait(reason.into());
+            return Step::Wait(reason.into());
         }
 
         if self.is_restaging {
-            return Decision::Wait("copying the restored backup".into());
+            return Step::Wait("copying the restored backup".into());
         }
 
         let existing = peers.connected().find(|(_, greeting)| greeting.hello.term > Term::ZERO);
@@ -182,13 +182,13 @@ impl PendingBootstrap {
             Some((_, greeting)) if self.is_initial_configuration(greeting) => {
                 self.with_disks(&greeting.hello.disks)
             }
-            Some((node, _)) => Decision::Abandon(node),
+            Some((node, _)) => Step::Abandon(node),
             None => self.decide_for_new_cluster(peers, is_requested),
         }
     }
 
     /// Checks that all initial members are connected, and agree on how the cluster starts.
-    fn decide_for_new_cluster(&self, peers: &Peers, is_requested: bool) -> Decision {
+    fn decide_for_new_cluster(&self, peers: &Peers, is_requested: bool) -> Step {
         let mut disks = Disks::from([(self.me, self.incarnation)]);
         let mut missing = Vec::new();
         let mut corrupt = Vec::new();
@@ -204,14 +204,14 @@ impl PendingBootstrap {
             };
 
             if let Some(damage) = &extension.damage {
-                return Decision::Wait(format!(
+                return Step::Wait(format!(
                     "the cluster is not bootstrapped, because {node} has had data: {}",
                     damage.description
                 ));
             }
             let theirs = extension.proposal.as_ref();
             if let Some(difference) = theirs.and_then(|theirs| self.difference(theirs)) {
-                return Decision::Wait(format!(
+                return Step::Wait(format!(
                     "the cluster is not bootstrapped, because {node} {difference}"
                 ));
             }
@@ -224,7 +224,7 @@ impl PendingBootstrap {
 
         // A node without data cannot vote, so the others must be able to elect a leader.
         if 2 * corrupt.len() >= self.proposal.members.len() {
-            return Decision::Wait(format!(
+            return Step::Wait(format!(
                 "the cluster is not bootstrapped, because the backup is corrupt on {}; stop each of \
                  those members, delete its directory, and restore the backup again",
                 corrupt.join(", ")
@@ -234,13 +234,13 @@ impl PendingBootstrap {
         if !missing.is_empty() {
             let missing = missing.join(", ");
             let command = if self.needs_init { " and the command `init`" } else { "" };
-            Decision::Wait(format!(
+            Step::Wait(format!(
                 "waiting for {missing}: a new cluster needs all its initial members{command}"
             ))
         } else if self.listens_until.is_some() {
-            Decision::Wait("listening for the members of an existing cluster".into())
+            Step::Wait("listening for the members of an existing cluster".into())
         } else if self.needs_init && !is_requested {
-            self.restage(&disks).unwrap_or_else(|| Decision::Wait(NEEDS_INIT.into()))
+            self.restage(&disks).unwrap_or_else(|| Step::Wait(NEEDS_INIT.into()))
         } else {
             self.with_disks(&disks)
         }
@@ -287,23 +287,23 @@ impl PendingBootstrap {
         }
     }
 
-    /// Returns [`Decision::Restage`] if the staged backup does not fit the cluster of these `disks`.
-    fn restage(&self, disks: &Disks) -> Option<Decision> {
+    /// Returns [`Step::Restage`] if the staged backup does not fit the cluster of these `disks`.
+    fn restage(&self, disks: &Disks) -> Option<Step> {
         let start = self.start(disks);
         let stage = self.arguments.stage.filter(|_| start != self.arguments.position)?;
-        Some(Decision::Restage(SnapshotFile(stage), start))
+        Some(Step::Restage(SnapshotFile(stage), start))
     }
 
-    fn with_disks(&self, disks: &Disks) -> Decision {
+    fn with_disks(&self, disks: &Disks) -> Step {
         if let Some(restage) = self.restage(disks) {
             return restage;
         }
 
         match Configuration::with_lives(disks.clone()) {
             Ok(configuration) => {
-                Decision::Bootstrap(Bootstrap { configuration, ..self.arguments.clone() })
+                Step::Bootstrap(Bootstrap { configuration, ..self.arguments.clone() })
             }
-            Err(error) => Decision::Wait(format!("the cluster is not bootstrapped: {error}")),
+            Err(error) => Step::Wait(format!("the cluster is not bootstrapped: {error}")),
         }
     }
 }

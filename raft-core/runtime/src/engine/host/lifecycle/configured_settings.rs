@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use raft_core::{ConfigAction, ConfigChange, Instant, Node, NodeId, Role, Settings, Term};
 
+use crate::engine::Decision;
 use crate::engine::{
-    Defence, Level, ServerSettings,
+    ServerSettings,
     group::Group,
     host::{connections::peers::Peers, outbox::Outbox},
     network::frame::{ConfiguredTimeouts, Timeouts},
@@ -120,8 +121,7 @@ impl Configured {
 
         if group.change(now, change_to(settings)).is_ok() {
             let differences = differences(group.node().settings(), &settings).unwrap_or_default();
-            let line = format!("all voters are configured with new timeouts, so {differences}");
-            outbox.log(Level::Info, line);
+            outbox.decide(Decision::TimeoutsAdopted { differences });
         }
     }
 
@@ -131,7 +131,6 @@ impl Configured {
 
         let own_timeouts = Timeouts::of(&configured).applied_to(*group);
         if let Some(differences) = differences(&own_timeouts, group) {
-            outbox.note(Defence::SettingsIgnored);
             let advice = if own.timeouts.is_some() && own.since_version == group.version {
                 "they change as soon as all voters are running with this server's timeouts"
             } else {
@@ -141,16 +140,15 @@ impl Configured {
                 "the cluster uses its stored timeouts, so {differences}; {advice}, or when you \
                  {HOW_TO_CHANGE}"
             );
-            outbox.log(Level::Warn, line);
+            outbox.decide(Decision::SettingsIgnored { warning: line });
         }
 
         if let Some(differences) = differences(&group_timeouts.applied_to(configured), group) {
-            outbox.note(Defence::SettingsIgnored);
             let line = format!(
                 "an existing cluster keeps its stored settings, so {differences}; to change them, \
                  {HOW_TO_CHANGE}"
             );
-            outbox.log(Level::Warn, line);
+            outbox.decide(Decision::SettingsIgnored { warning: line });
         }
     }
 
@@ -161,14 +159,9 @@ impl Configured {
         }
 
         let absent = self.peers.iter().filter(|peer| !members.is_member(**peer));
-        let absent: Vec<String> = absent.map(ToString::to_string).collect();
+        let absent: Vec<NodeId> = absent.copied().collect();
         if !absent.is_empty() {
-            let line = format!(
-                "--peers lists {}, but does not add members to an existing cluster; to add a \
-                 server, start it with --join or call `Admin::add`",
-                absent.join(", ")
-            );
-            outbox.log(Level::Warn, line);
+            outbox.decide(Decision::PeersIgnored { absent });
         }
     }
 }

@@ -10,6 +10,7 @@ use raft_core::{
     Node, NodeId, Role,
 };
 
+use crate::engine::SeatStep;
 use crate::engine::{group::Group, network::frame::Seat};
 
 /// The request of a replica for a role.
@@ -85,24 +86,27 @@ impl Claim {
         })
     }
 
-    /// Takes the next step on a leader for which [`prepare_seat`] has succeeded.
+    /// Takes the next step on a leader for which [`prepare_seat`] has succeeded. Returns the change,
+    /// if the leader has begun one.
     pub(in crate::engine::host) fn advance(
         self,
         now: Instant,
         group: &mut dyn Group,
         probe: &mut Probe,
-    ) -> Result<(), ChangeError> {
+    ) -> Result<Option<SeatStep>, ChangeError> {
         let configuration = group.node().configuration_in_force_ref();
-        let Some(action) = self.next_step(configuration) else { return Ok(()) };
+        let Some(action) = self.next_step(configuration) else { return Ok(None) };
 
-        let is_removal = matches!(action, ConfigAction::Remove { .. });
+        let step = SeatStep::of(&action);
+        let is_removal = step == SeatStep::Remove;
         if is_removal && !probe.poll(now, group) {
-            return Ok(());
+            return Ok(None);
         }
 
         // The old incarnation is gone for good, so its removal cannot cost a vote or a copy. The
         // core's check would make two lost data voters in a group with witnesses wait for each other.
-        group.change(now, ConfigChange { expect: None, action, force: is_removal })
+        group.change(now, ConfigChange { expect: None, action, force: is_removal })?;
+        Ok(Some(step))
     }
 }
 

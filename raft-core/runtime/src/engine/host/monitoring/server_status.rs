@@ -3,6 +3,7 @@
 use raft_core::{Instant, Role};
 
 use super::replica_health::{health_of, status_of};
+use crate::engine::decision::REPAIR_ADVICE;
 use crate::{
     Health, NodeStatus,
     engine::{
@@ -11,9 +12,7 @@ use crate::{
             groups::NamedGroups,
             lifecycle::host_record::HostRecord,
             repair::{
-                corrupt_entries::EntryRepair,
-                damaged_peers::DamagedPeers,
-                damaged_server::{REPAIR_ADVICE, Repair},
+                corrupt_entries::EntryRepair, damaged_peers::DamagedPeers, damaged_server::Repair,
             },
             replica::HostedReplica,
             services::Resources,

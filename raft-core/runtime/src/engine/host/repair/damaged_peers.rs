@@ -7,9 +7,8 @@ use raft_core::{
     ChangeError, ConfigAction, ConfigChange, Incarnation, Instant, LogIndex, Node, NodeId, Role,
 };
 
-use super::damaged_server::REPAIR_ADVICE;
+use crate::engine::Decision;
 use crate::engine::{
-    Defence, Level,
     group::Group,
     host::{
         connections::peers::Peers,
@@ -119,7 +118,7 @@ impl DamagedPeers {
         let extension = &greeting.extension;
         let Some(mut damage) = extension.damage.clone() else {
             if earlier.is_some() {
-                outbox.log(Level::Info, format!("{node} is no longer damaged"));
+                outbox.decide(Decision::PeerRepaired { peer: node });
             }
             return;
         };
@@ -127,11 +126,10 @@ impl DamagedPeers {
         let text = damage.description.chars().filter(|c| !c.is_control());
         damage.description = text.take(DESCRIPTION_CHARS_MAX).collect();
         if earlier.as_ref().is_none_or(|peer| peer.damage.description != damage.description) {
-            let description = &damage.description;
-            let line = format!(
-                "the vote of {node} no longer counts, because {description}. {REPAIR_ADVICE}"
-            );
-            outbox.log(Level::Warn, line);
+            outbox.decide(Decision::PeerDamaged {
+                peer: node,
+                description: damage.description.clone(),
+            });
         }
 
         let incarnation = greeting.hello.disks.get(&node).copied().unwrap_or_default();
@@ -160,8 +158,8 @@ impl DamagedPeers {
         services: &mut Services<'_>,
     ) -> Vec<(NodeId, Control)> {
         let mut notices = self.forgotten_seats(main.node(), record);
-        if !notices.is_empty() {
-            services.outbox.note(Defence::RoleForgotten);
+        for (peer, _) in &notices {
+            services.outbox.decide(Decision::RoleForgotten { peer: *peer });
         }
 
         // A notice may be waiting for this node to catch up.
@@ -255,7 +253,11 @@ impl DamagedPeers {
                 if is_removed {
                     return None;
                 }
-                Claim { node, incarnation, seat }.advance(now, group, &mut peer.probe)
+                let step = Claim { node, incarnation, seat }.advance(now, group, &mut peer.probe);
+                if let Ok(Some(step)) = step {
+                    services.outbox.decide(Decision::SeatChanged { peer: node, step });
+                }
+                step.map(drop)
             }
             RepairStage::Rebuilding(None) if !peer.may_enter && !has_predecessor => return None,
             // A role that is granted now would count as older than the latest removal.
@@ -266,16 +268,17 @@ impl DamagedPeers {
             // The peer must know its role before the configuration forgets it.
             RepairStage::Waiting | RepairStage::Rebuilding(_) => {
                 let has_quorum = peer.probe.poll(now, group);
+                if has_quorum {
+                    services.outbox.decide(Decision::RebuildAllowed { peer: node });
+                }
                 return has_quorum.then_some(Control::Rebuild(incarnation, roles));
             }
         };
 
         let obstacle = result.err().filter(|error| !matches!(error, ChangeError::NotReady(_)));
         if let Some(error) = obstacle.filter(|error| peer.obstacle.as_ref() != Some(error)) {
-            let line = format!("the repair of {node} waits: {error}");
-            services.outbox.note(Defence::RepairDelayed);
+            services.outbox.decide(Decision::RepairDelayed { peer: node, error: error.clone() });
             peer.obstacle = Some(error);
-            services.outbox.log(Level::Info, line);
         }
         None
     }

@@ -18,10 +18,12 @@ use raft_core::{ClusterId, GroupId, HardState, Incarnation, Instant, LogIndex, N
 use rand::{Rng, RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
+use crate::engine::Decision;
+use crate::engine::decision::describe;
 use crate::{
     Error, Result,
     engine::{
-        Level, ServerSettings, Start, Work,
+        ServerSettings, Start, Work,
         group::Recipe,
         host::{
             connections::addresses::Addresses,
@@ -40,12 +42,6 @@ use crate::{
 
 /// The number of random bits in an incarnation, below those of its creation time.
 const RANDOM_BITS: u32 = 20;
-
-/// The options of an operator while a damaged server waits.
-pub(in crate::engine::host) const REPAIR_ADVICE: &str = "The repair starts by itself once the other members have a quorum, \
-    so start those that are down. If too many are damaged, put back exactly what one of their disks \
-    held, recover the cluster from the intact members, or restore a backup; docs/operate/repair.md has \
-    the steps";
 
 /// Returns an incarnation that is higher than those that were created before `unix_ms`.
 pub(in crate::engine::host) fn new_incarnation(random: &mut impl Rng, unix_ms: u64) -> Incarnation {
@@ -185,16 +181,12 @@ impl Repair {
 
     pub(in crate::engine::host) fn on_stand_in_started(
         &mut self,
-        damage: &StoreError,
+        damage: &Arc<StoreError>,
         record: &mut HostRecord,
         outbox: &mut Outbox,
     ) {
         let description = describe(damage);
-        let line = format!(
-            "{description}. This node neither votes nor serves until it has been rebuilt from its \
-             peers. {REPAIR_ADVICE}"
-        );
-        outbox.log(Level::Error, line);
+        outbox.decide(Decision::DamageFound { error: Arc::clone(damage) });
 
         self.was_settled = record.is_settled();
         let seat = record.repair.take().and_then(|earlier| earlier.seat);
@@ -328,16 +320,8 @@ impl Repair {
         assert!(self.is_stand_in, "only a stand-in learns that the others have a quorum");
         self.is_stand_in = false;
 
-        let next = match record.repair.as_ref().and_then(|repair| repair.seat) {
-            Some(_) => "is being rebuilt from its peers",
-            None => "waits to be added, because it is not a member",
-        };
-        let when = if has_groups { " once this host is ready again" } else { "" };
-        let line = format!(
-            "the other members have a quorum, so this node has set its files aside and {next}; the \
-             files have the prefix `damaged.` and may be deleted{when}"
-        );
-        outbox.log(Level::Warn, line);
+        let is_member = record.repair.as_ref().is_some_and(|repair| repair.seat.is_some());
+        outbox.decide(Decision::FilesSetAside { is_member, has_groups });
     }
 
     /// Ends the repair once a committed configuration has `main` in its former role.
@@ -355,15 +339,8 @@ impl Repair {
             assert!(!self.is_stand_in, "a stand-in receives no configuration");
             record.restore_first_disk(main.incarnation());
             record.end_repair();
-            outbox.log(Level::Info, "the repair is complete".into());
+            outbox.decide(Decision::RoleRegained);
         }
-    }
-}
-
-pub(in crate::engine::host) fn describe(damage: &StoreError) -> String {
-    match damage {
-        StoreError::Corrupt { file, cause } => format!("{file} is damaged: {cause}"),
-        other => other.to_string(),
     }
 }
 
@@ -395,7 +372,7 @@ mod tests {
             next: None,
         };
         let damage = StoreError::Corrupt { file: "MANIFEST".into(), cause: "it is missing".into() };
-        repair.on_stand_in_started(&damage, record, &mut Outbox::default());
+        repair.on_stand_in_started(&damage.into(), record, &mut Outbox::default());
         repair
     }
 

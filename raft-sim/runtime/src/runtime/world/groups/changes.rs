@@ -10,6 +10,8 @@ use super::{
     layout::{Layout, Pool},
     operator_call::OperatorCall,
 };
+use crate::oracle::About;
+use crate::oracle::InGroup;
 use crate::{fault::fates::Fates, runtime::Application};
 
 /// The exclusive limit on the time for which a replica is kept closed, in rounds of an election.
@@ -212,7 +214,9 @@ impl<A: Application> World<'_, A> {
         for &host in hosts {
             let id = self.servers[host].id;
             self.begin_event("operator", host);
-            self.note(|| format!("{id} keeps group {name} closed for a while"));
+            self.note(|| {
+                format!("{id} keeps group {name} closed for a while").about(&[&id, &InGroup(&name)])
+            });
             self.groups.all[group].places[host].closed_until = until;
             self.close_group(group, host);
         }
@@ -225,7 +229,9 @@ impl<A: Application> World<'_, A> {
         let name = group.name.clone();
         self.groups.note_leaving_hosts();
         self.begin_event("operator", self.operator());
-        self.note(|| format!("the operator decides to delete group {name}"));
+        self.note(|| {
+            format!("the operator decides to delete group {name}").about(&[&InGroup(&name)])
+        });
     }
 
     /// Takes the next step of the group's procedure, unless a call for it is pending.
@@ -317,7 +323,10 @@ impl<A: Application> World<'_, A> {
         let name = group.name.clone();
         let ids: Vec<_> = group.layout.voters.iter().map(|host| format!("n{}", host + 1)).collect();
         self.begin_event("operator", self.operator());
-        self.note(|| format!("group {name} is to be created again on {}", ids.join(", ")));
+        self.note(|| {
+            format!("group {name} is to be created again on {}", ids.join(", "))
+                .about(&[&InGroup(&name)])
+        });
     }
 
     /// Calls `Runtime::delete` on `host` until it succeeds, if its replica is to be deleted.

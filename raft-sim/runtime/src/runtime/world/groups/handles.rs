@@ -18,6 +18,8 @@ use super::{
     Group, GroupView,
     changes::{Deletion, Stage},
 };
+use crate::oracle::About;
+use crate::oracle::InGroup;
 use crate::{
     oracle::{Phase, groups},
     runtime::{
@@ -323,10 +325,13 @@ impl<'a, A: Application> World<'a, A> {
         let id = self.servers[host].id;
         let name = self.groups.all[group].name.clone();
         self.begin_event("operator", host);
-        self.note(|| match opening {
-            Opening::Client => format!("{id} opens group {name} without a replica"),
-            Opening::Member(_) => format!("{id} opens group {name} again"),
-            Opening::Leftover(_) => format!("{id} opens what it has left of group {name}"),
+        self.note(|| {
+            let text = match opening {
+                Opening::Client => format!("{id} opens group {name} without a replica"),
+                Opening::Member(_) => format!("{id} opens group {name} again"),
+                Opening::Leftover(_) => format!("{id} opens what it has left of group {name}"),
+            };
+            text.about(&[&id, &InGroup(&name)])
         });
 
         let opened = self.open_group(group, host, &runtime);

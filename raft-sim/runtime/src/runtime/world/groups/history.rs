@@ -4,6 +4,8 @@
 use raft_core::{ClusterId, Incarnation, Node, NodeId};
 
 use super::{super::World, RunningReplica};
+use crate::oracle::About;
+use crate::oracle::InGroup;
 use crate::{oracle::groups, runtime::Application};
 
 /// The replica that a host has stored.
@@ -67,7 +69,7 @@ impl<A: Application> World<'_, A> {
 
         if ledger.lock().generation() < generation {
             self.replay_group(index);
-            self.note(|| format!("group {name} has been created again"));
+            self.note(|| format!("group {name} has been created again").about(&[&InGroup(&name)]));
             ledger.lock().begin_generation(generation);
         }
     }

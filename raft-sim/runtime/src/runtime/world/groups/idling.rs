@@ -3,6 +3,8 @@
 use raft_core::{LogPosition, Node, Role};
 
 use super::{super::World, GroupView, RunningReplica, changes::Stage};
+use crate::oracle::About;
+use crate::oracle::InGroup;
 use crate::{
     oracle::{Checked, groups},
     runtime::Application,
@@ -120,7 +122,9 @@ impl<A: Application> World<'_, A> {
         if has_gone_idle && let Some(checked) = self.group(group).check_idle_leader(host, observed)
         {
             let name = self.groups.all[group].name.clone();
-            self.note(|| format!("group {name} goes idle under {id}"));
+            self.note(|| {
+                format!("group {name} goes idle under {id}").about(&[&id, &InGroup(&name)])
+            });
             self.record(checked);
         }
     }

@@ -7,6 +7,8 @@ use super::{
     CHOOSE_CHANGE, Group, GroupView, Groups,
     changes::{Deletion, Stage},
 };
+use crate::oracle::About;
+use crate::oracle::InGroup;
 use crate::{runtime::Application, units::Ns};
 
 impl Groups {
@@ -126,7 +128,9 @@ impl<A: Application> World<'_, A> {
     pub(in crate::runtime::world) fn delete_lost_group(&mut self, index: usize) {
         let name = self.groups.all[index].name.clone();
         self.begin_event("operator", self.operator());
-        self.note(|| format!("group {name} has lost its quorum for good"));
+        self.note(|| {
+            format!("group {name} has lost its quorum for good").about(&[&InGroup(&name)])
+        });
 
         let word = self.fates.choose(CHOOSE_CHANGE, self.now(), 3);
         self.begin_deletion(index, Deletion::of(word));

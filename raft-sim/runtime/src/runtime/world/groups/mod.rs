@@ -44,7 +44,7 @@ use self::{
 };
 use super::{World, clients::Caller, operator::removes, tasks::Duty, view::ClusterView};
 use crate::{
-    explain::evidence::Evidence,
+    evidence::Evidence,
     fault::fates::Fates,
     oracle::{About, Checked, InGroup, Oracles, Phase, servers},
     runtime::{
@@ -260,17 +260,8 @@ impl Groups {
             let mut ledger = ledger.lock();
             ledger.set_clock(watch.events.saturating_sub(1), watch.now);
 
-            for note in ledger.notes.iter_mut().flat_map(|notes| notes.drain(..)) {
-                let note = note.strip_prefix("runtime: ").unwrap_or(&note);
-                watch.note(|| format!("runtime: in group {name}: {note}"));
-            }
-            for mut fact in ledger.evidence.drain(..) {
-                if let Evidence::Output { text, .. } = &mut fact {
-                    text.push_str(&format!(" in group {name}"));
-                } else {
-                    fact = Evidence::InGroup { group: name.clone(), fact: fact.into() };
-                }
-                watch.record_evidence(|| [fact]);
+            for fact in ledger.evidence.drain(..) {
+                watch.note(|| Evidence::InGroup { group: name.clone(), fact: fact.into() });
             }
 
             for (defect, check) in ledger.checks.drain(..) {
@@ -410,7 +401,7 @@ impl<'a, A: Application> World<'a, A> {
         };
 
         self.begin_event("operator", host);
-        self.note(|| format!("{id} {action} group {name}"));
+        self.note(|| format!("{id} {action} group {name}").about(&[&id, &InGroup(&name)]));
         match call {
             Some(call) => _ = self.spawn(host, Duty::Background, |_| call),
             None => self.close_group(index, host),

@@ -1,7 +1,7 @@
 //! Finds the named group that is stuck in a stalled run, and the goal that it has missed.
 
 use super::{super::view::ClusterView, GroupView, changes::Stage};
-use crate::{explain::evidence::Overdue, oracle::Phase};
+use crate::{evidence::Overdue, oracle::Phase};
 
 impl GroupView<'_> {
     fn missing_leader(&self) -> Option<Overdue> {

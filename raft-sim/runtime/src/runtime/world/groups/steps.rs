@@ -10,8 +10,11 @@ use super::{
     super::{World, host_of, oracles, rollback::Suspect, tapes::Tape},
     Group, Groups,
 };
+use crate::oracle::About;
+use crate::oracle::Details;
+use crate::oracle::InGroup;
 use crate::{
-    explain::evidence::Evidence,
+    evidence::Evidence,
     oracle::{Observation, Oracles, coverage::Point, servers},
     runtime::Application,
     tape::{Replica, Reporter},
@@ -182,14 +185,16 @@ impl<A: Application> World<'_, A> {
         self.count(Point::GroupOpened);
 
         let loss = self.checker(group_index, generation).boot(host, &node, &log).err();
-        let loss =
-            loss.map(|loss| format!("in group {}, {loss}", self.groups.all[group_index].name));
+        let name = self.groups.all[group_index].name.clone();
+        let in_group = |loss: &str| format!("in group {name}, {loss}");
         let suspect = match loss {
             Some(loss) if self.servers[host].may_be_rolled_back() => {
-                Some(Suspect::new(&node, loss))
+                Some(Suspect::new(&node, in_group(&loss)))
             }
             loss => {
-                self.record(servers::check_start(node.id(), loss));
+                let details = loss
+                    .map(|loss| Details::quote(loss).within(in_group).about(&[&InGroup(&name)]));
+                self.record(servers::check_start(node.id(), details));
                 None
             }
         };

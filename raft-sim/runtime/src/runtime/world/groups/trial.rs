@@ -13,6 +13,8 @@ use super::{
     super::{World, partitions::links_of},
     CHOOSE_TRIAL, Duty, GROUPS, Groups,
 };
+use crate::oracle::About;
+use crate::oracle::InGroup;
 use crate::{
     oracle::{Phase, groups::Awakening},
     runtime::Application,
@@ -136,7 +138,10 @@ impl<A: Application> World<'_, A> {
         };
 
         self.begin_event("operator", host);
-        self.note(|| format!("{id}, which leads the idle group {name}, {}", fault.phrase()));
+        self.note(|| {
+            format!("{id}, which leads the idle group {name}, {}", fault.phrase())
+                .about(&[&id, &InGroup(&name)])
+        });
         match fault {
             LeaderFault::None => {}
             LeaderFault::Kill => _ = self.kill(host, Ns::MAX),

@@ -3,6 +3,7 @@
 use raft_runtime::engine::Start;
 
 use super::super::{World, servers::Server, tasks::Duty};
+use crate::oracle::About;
 use crate::{oracle::coverage::Point, runtime::Application};
 
 /// The time for which the calls of a process must fail before the operator looks at its addresses, in
@@ -63,7 +64,7 @@ impl<A: Application> World<'_, A> {
     fn restart_with_new_addresses(&mut self, host: usize) {
         self.count(Point::HelpNewAddresses);
         self.begin_event("operator", host);
-        self.watch.note(|| format!("runtime: {} gets new addresses", self.hosts[host].name));
+        self.watch.note(|| format!("{} gets new addresses", self.hosts[host].name).about(&[]));
 
         self.kill(host, 0);
         self.configure_addresses(host);

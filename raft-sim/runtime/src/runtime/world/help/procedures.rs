@@ -6,8 +6,8 @@ use raft_core::{ConfigAction, ConfigChange, ConfigExpect, Configuration, LogInde
 use raft_runtime::{Admin, Limits, engine::Start, store::StoreError};
 
 use super::super::{Event, World, servers::Server, tasks::Duty, view::ClusterView};
+use crate::oracle::About;
 use crate::{
-    explain::words,
     oracle::{Phase, coverage::Point, servers},
     runtime::{Application, ledger::SharedLedger},
     schedule::Operation,
@@ -65,7 +65,11 @@ impl<A: Application> World<'_, A> {
             ));
 
             self.count(Point::HelpRestartMachine);
-            self.note(|| "the operator restarts the server whose state machine has failed".into());
+            self.note(|| {
+                "the operator restarts the server whose state machine has failed"
+                    .to_owned()
+                    .about(&[])
+            });
             self.shut_down(host, 0, None);
         }
     }
@@ -182,7 +186,7 @@ impl<A: Application> World<'_, A> {
     fn leave_joint(&mut self, admin: &Admin) {
         self.count(Point::HelpLeaveJoint);
         let change = ConfigChange { expect: None, action: ConfigAction::LeaveJoint, force: false };
-        self.ask(Duty::Repair, words::operation(&Operation::LeaveJoint), admin.change(change));
+        self.ask(Duty::Repair, Operation::LeaveJoint.phrase(), admin.change(change));
     }
 
     fn remove_lost_disk(&mut self, admin: &Admin, host: usize) {

@@ -21,6 +21,7 @@ use raft_core::LogIndex;
 
 pub(super) use self::state::Phases;
 use super::{Event, World, servers::Server, tasks::Duty};
+use crate::evidence::Evidence;
 use crate::{
     oracle::{Observation, Phase},
     runtime::Application,
@@ -160,7 +161,9 @@ impl<A: Application> World<'_, A> {
         let recoverable = reached || self.servers.is_recoverable();
         let missing = &if reached { String::new() } else { self.describe() };
 
-        self.watch.note(|| format!("{phase:?} ends; goal reached: {reached}"));
+        if phase == Phase::Chaos {
+            self.note(|| Evidence::Healing {});
+        }
         self.watch.see(Observation::PhaseEnded { phase, reached, recoverable, missing });
         if !recoverable {
             self.excuse_lost_quorum(phase, missing);

@@ -19,10 +19,11 @@ use super::{
     Io, joining::Joining, member::Member, registrar::Mode, restore::Restaging, rounds::Rounds,
     types::Verdicts,
 };
+use crate::engine::Decision;
 use crate::{
     Error, GroupConfig, Result,
     engine::{
-        Defence, Level, Start,
+        Start,
         catalogue::{Phase, Row},
         host::lifecycle::restored_position::start_position,
         network::{
@@ -120,7 +121,7 @@ impl Member {
         }
 
         if let Entrance::Barred(error) = &self.entrance {
-            io.outbox.note(Defence::ReplicaBarred);
+            io.outbox.decide_in(&self.config.name, Decision::ReplicaBarred);
             return Err(Error::clone(error));
         }
 
@@ -228,8 +229,8 @@ impl Member {
         let is_due = rounds.begin(io.now, &io.shared.options);
 
         if is_due && rounds.is_time_to_warn() {
-            let line = format!("this replica is not a member yet, because {obstacle}");
-            io.log(Level::Warn, &self.config.name, &line);
+            io.outbox
+                .decide_in(&self.config.name, Decision::ReplicaWaits { obstacle: obstacle.into() });
         }
         is_due
     }

@@ -28,9 +28,9 @@ use raft_core::{
 };
 
 use self::supplier::{Request, Supplier};
+use crate::engine::Decision;
 use crate::{
     engine::{
-        Defence, Level,
         host::{
             connections::peers::Lane, disk::DiskDone, outbox::Outbox, replica::HostedReplica,
             services::Services,
@@ -134,7 +134,7 @@ impl Search {
         {
             let (origin, message) = (replica.node().origin(), EntriesMessage::SnapshotRequest);
             send(supplier, EntriesFrame { origin, first: wanted, message }, services);
-            services.outbox.note(Defence::EntriesFromSnapshot);
+            services.outbox.decide(Decision::EntriesFromSnapshot { supplier });
         }
 
         if replica.node().role() != Role::Leader {
@@ -214,12 +214,8 @@ impl EntryRepair {
                 Some(search) if search.corrupt == corrupt => search,
                 Some(_) => Search::new(corrupt),
                 None => {
-                    let line = format!(
-                        "{corrupt}. Unless a snapshot covers the damage, this server fetches a copy \
-                         from its peers. Check the disk"
-                    );
-                    outbox.note(Defence::EntriesCorrupt);
-                    outbox.log(Level::Warn, line);
+                    let error = corrupt.to_error().into();
+                    outbox.decide(Decision::EntriesCorrupt { first: corrupt.first, error });
                     Search::new(corrupt)
                 }
             };
@@ -227,8 +223,7 @@ impl EntryRepair {
         }
 
         if had_any && self.searches.is_empty() {
-            outbox.note(Defence::EntriesRepaired);
-            outbox.log(Level::Info, "the log no longer has corrupt entries".into());
+            outbox.decide(Decision::EntriesRepaired);
         }
     }
 
@@ -378,12 +373,7 @@ impl EntryRepair {
                 if search.is_lacked_by_quorum(node)
                     && replica.step(now, Input::DiscardEntries(first))
                 {
-                    let line = format!(
-                        "a quorum lacks the corrupt entry {}, so it was never committed and is dropped",
-                        first.index
-                    );
-                    services.outbox.note(Defence::EntriesDiscarded);
-                    services.outbox.log(Level::Info, line);
+                    services.outbox.decide(Decision::EntriesDiscarded { first: first.index });
                 }
             }
         }

@@ -16,13 +16,20 @@ const TAG_CLOCK: u8 = 8;
 const TAG_CLOSE_OWN: u8 = 10;
 
 /// Describes the header of a record of the state machine layer; see "Records" in
-/// reference/state-machines.md.
-pub(super) fn record(payload: &Bytes) -> Option<String> {
+/// reference/state-machines.md. Also returns the session of the record.
+pub(super) fn record(payload: &Bytes) -> Option<(String, Option<u64>)> {
     let mut reader = Reader::new(payload);
-    Some(match reader.tag().ok()? {
+    let mut of = None;
+    let mut read_session = |reader: &mut Reader<'_>| {
+        let session: SessionId = reader.read().ok()?;
+        of = Some(session.0);
+        Some(session)
+    };
+
+    let text = match reader.tag().ok()? {
         TAG_RUN => "a command outside any session".to_owned(),
         TAG_IN_SESSION => {
-            let session: SessionId = reader.read().ok()?;
+            let session = read_session(&mut reader)?;
             let serial = short(reader.read().ok()?);
             let seen = short(reader.read().ok()?);
             format!("command {serial} of {session}, acknowledging replies up to {seen}")
@@ -33,11 +40,12 @@ pub(super) fn record(payload: &Bytes) -> Option<String> {
             let nonce = short((nonce % u128::from(u64::MAX)) as u64);
             format!("a request to open a session (nonce {nonce}, time to live {})", time(ttl))
         }
-        TAG_KEEP_ALIVE => format!("a keep-alive of {}", reader.read::<SessionId>().ok()?),
+        TAG_KEEP_ALIVE => format!("a keep-alive of {}", read_session(&mut reader)?),
         TAG_CLOSE | TAG_CLOSE_OWN => {
-            format!("a request to close {}", reader.read::<SessionId>().ok()?)
+            format!("a request to close {}", read_session(&mut reader)?)
         }
         TAG_CLOCK => "a tick of the replicated clock".to_owned(),
         _ => "a change of the version, limits or addresses".to_owned(),
-    })
+    };
+    Some((text, of))
 }

@@ -3,20 +3,18 @@
 use std::collections::BTreeSet;
 
 use raft_json::Value;
+use serde::Deserialize;
 
 pub use crate::units::time;
 use crate::{
     explain::evidence::{Obstacle, plain},
     schedule::{
-        Fault, Incident, Operation,
+        Fault, Incident,
         plan::AxisId,
         strike::{Hanging, LogBytes, Moment, Oddity, Strike},
     },
-    workload::kv::Call,
+    workload::kv::{Call, Reply},
 };
-
-/// The start of the description of an operator's request.
-pub const OPERATOR_ASKS: &str = "an operator asks";
 
 /// Escapes the control and text-direction characters in untrusted `text`, so that a terminal or
 /// editor displays them instead of acting on them. Newlines are kept.
@@ -35,47 +33,19 @@ pub fn printable(text: &str) -> String {
     shown
 }
 
-/// Formats an oracle's failure message for display. Node ids are written as `n1`, and a list of
-/// per-node states gets one line per node.
+/// Formats an oracle's failure message for display. Values are put into words, and each clause that
+/// starts with a node gets a line of its own.
 #[must_use]
 pub fn evidence(reason: &str) -> String {
-    let text = plain::text(&differing_fields(reason).unwrap_or_else(|| reason.to_owned()));
-    let text = text.replace(" + []", "").replace(", data members []", "");
-    // Reword this only for display, because stored fingerprints depend on the original text. "Core"
-    // would be misleading for other systems.
-    let text = text.replace("the core did not converge", "the members did not converge");
-
     let mut shown = String::new();
-    for part in text.split("; ") {
-        let is_state =
-            part.contains(", log to ") || (part.contains(" durable ") && part.contains(" last "));
-        // The first node's state may follow a colon rather than a semicolon.
-        let first_state = if is_state && shown.is_empty() { part.rfind(": n") } else { None };
-        match first_state {
-            Some(at) => shown = format!("{}\n{}", &part[..=at], &part[at + 2..]),
-            None if shown.is_empty() => shown.push_str(part),
-            None => shown.push_str(&format!("{}{part}", if is_state { "\n" } else { "; " })),
+    for clause in plain::text(reason).split("; ") {
+        let starts_with_node = matches!(clause.as_bytes(), [b'n', b'0'..=b'9', ..]);
+        if !shown.is_empty() {
+            shown.push_str(if starts_with_node { "\n" } else { "; " });
         }
+        shown.push_str(clause);
     }
     shown
-}
-
-/// If `reason` compares two values in `Debug` form, as in `it changes: A before, B after`, returns
-/// it with only the fields that differ.
-fn differing_fields(reason: &str) -> Option<String> {
-    let (start, after) = reason.strip_suffix(" after")?.split_once(" before, ")?;
-    let (head, before) = start.split_at(start[..start.find(" { ")?].rfind(": ")? + 2);
-    let differences = plain::differences(before, after).into_iter();
-    let changes = differences
-        .map(|plain::Difference { field, left, right }| format!("{field} from {left} to {right}"));
-    let fields = changes.collect::<Vec<_>>().join(", ");
-
-    // The values may be followed by the index of the entry that holds them.
-    let [old, new] = [before, after].map(|text| text.rsplit_once("} of ").map_or("", |(_, at)| at));
-    let index = if old == new { String::new() } else { format!("index from {old} to {new}") };
-
-    let all: Vec<String> = [fields, index].into_iter().filter(|text| !text.is_empty()).collect();
-    (!all.is_empty()).then(|| format!("{head}{}", all.join(", ")))
 }
 
 /// Returns the words of `text` that contain no digits and are not units of time.
@@ -83,11 +53,6 @@ pub fn without_numbers(text: &str) -> Vec<&str> {
     let words = text.split(|c: char| c.is_whitespace() || ",;:()".contains(c));
     let is_unit = |word: &str| ["", "ns", "µs", "ms", "s", "min", "h"].contains(&word);
     words.filter(|word| !is_unit(word) && !word.contains(|c: char| c.is_ascii_digit())).collect()
-}
-
-/// Returns the kind of the file `name`, which is that name up to its first digit.
-pub fn file_kind(name: &str) -> &str {
-    name.split(|c: char| c.is_ascii_digit()).next().unwrap_or(name)
 }
 
 /// Formats a role, given its name in traces.
@@ -157,20 +122,16 @@ pub fn call(call: &Call) -> String {
     }
 }
 
-/// Converts a reply, in the `Debug` form that traces use, to a clause that follows the description
-/// of the operation. The clause is empty except for a read or a compare-and-set.
+/// Converts a reply to a clause that follows the description of the operation. The clause is empty
+/// except for a read or a compare-and-set.
 #[must_use]
-pub fn reply(printed: &str) -> String {
-    match printed {
-        "Value { value: None }" => ", returning no value".to_owned(),
-        "Swapped { ok: true }" => ", and the value was swapped".to_owned(),
-        "Swapped { ok: false }" => ", and the comparison failed".to_owned(),
-        other => {
-            match other.strip_prefix("Value { value: Some(").and_then(|v| v.strip_suffix(") }")) {
-                Some(value) => format!(", returning {value}"),
-                None => String::new(),
-            }
-        }
+pub fn reply(reply: &Reply) -> String {
+    match reply {
+        Reply::Value { value: None } => ", returning no value".to_owned(),
+        Reply::Value { value: Some(value) } => format!(", returning {value:?}"),
+        Reply::Swapped { ok: true } => ", and the value was swapped".to_owned(),
+        Reply::Swapped { ok: false } => ", and the comparison failed".to_owned(),
+        Reply::Done => String::new(),
     }
 }
 
@@ -202,7 +163,7 @@ fn describe_fault(fault: &Fault) -> String {
         }
         Fault::Pause { node, .. } => obstacle(Obstacle::Paused(*node)),
         Fault::Operate { node, what } => {
-            format!("{OPERATOR_ASKS} {} to {}", node_or_leader(*node), operation(what))
+            format!("an operator asks {} to {}", node_or_leader(*node), what.phrase())
         }
         Fault::Relevel { node, level, .. } => {
             format!("n{node} is restarted with protocol level {level}")
@@ -238,7 +199,7 @@ fn describe_fault(fault: &Fault) -> String {
             format!(
                 "after the faults are healed, an operator asks {} to {}",
                 node_or_leader(*node),
-                operation(what)
+                what.phrase()
             )
         }
         Fault::SlowDisks { write_ns } => {
@@ -247,7 +208,7 @@ fn describe_fault(fault: &Fault) -> String {
         Fault::Chunks { bytes, .. } => format!("snapshots are sent in chunks of {bytes} bytes"),
         Fault::Strict { .. } => "strict checks are enabled for this run".to_owned(),
         Fault::Incident { node, what, .. } => describe_incident(*node, *what),
-        Fault::Unknown(value) => format!("a fault that this version does not support: {value}"),
+        other => format!("a fault that this version does not support: {}", raft_json::json!(other)),
     }
 }
 
@@ -339,6 +300,7 @@ fn describe_trigger(node: &str, moment: Moment, strike: Strike) -> String {
         Moment::FileCreated => "creates a file",
         Moment::DiskRead => "reads entries from its disk",
         Moment::Booted => "boots from its disk",
+        _ => "takes a certain step",
     };
     let outcome = match strike {
         Strike::Kill => "it is killed",
@@ -373,7 +335,7 @@ fn describe_override(oddity: &Oddity) -> String {
             "its driver does not look up configuration and settings entries at startup".to_owned()
         }
         Oddity::FailsInstalls => "each snapshot installation fails on the first attempt".to_owned(),
-        Oddity::Tuned(_) => "it overrides some node options".to_owned(),
+
         Oddity::KeepsIncarnation => {
             "if it loses its disk, it restarts with an empty disk under its old incarnation"
                 .to_owned()
@@ -383,6 +345,7 @@ fn describe_override(oddity: &Oddity) -> String {
              cluster"
                 .to_owned()
         }
+        _ => "it overrides some node options".to_owned(),
     }
 }
 
@@ -422,68 +385,6 @@ pub const fn axis(axis: AxisId) -> &'static str {
         AxisId::ClientFaults => "client faults",
         AxisId::Operations => "operations on servers",
         AxisId::Corruption => "corrupt files",
-    }
-}
-
-/// Describes an operator request as a phrase that follows "asks n1 to".
-#[must_use]
-pub fn operation(request: &Operation) -> String {
-    let on = |on: bool| if on { "on" } else { "off" };
-    let data = |witness: &bool| if *witness { " (a witness, without data)" } else { "" };
-
-    match request {
-        Operation::AddLearner { member, witness } => {
-            format!("add n{member} as a learner{}", data(witness))
-        }
-        Operation::AddVoter { member, witness, .. } => {
-            format!("add n{member} as a voter{}", data(witness))
-        }
-        Operation::Promote { member } => {
-            format!("promote n{member} to voter once it has caught up")
-        }
-        Operation::PromoteNow { member } => format!("promote n{member} to voter immediately"),
-        Operation::Demote { member } => format!("demote n{member} to learner"),
-        Operation::Remove { member } => format!("remove n{member}"),
-        Operation::ToWitness { member } => {
-            format!("make n{member} a witness (a voter without data)")
-        }
-        Operation::ReplaceVoters { voters, .. } => format!("make {} the voters", nodes(voters)),
-        Operation::LeaveJoint => "leave the joint configuration".to_owned(),
-        Operation::Refresh => "append the current configuration again".to_owned(),
-        Operation::Settings { election_percent, lease } => {
-            format!("set election timeouts to {election_percent} % and turn leases {}", on(*lease))
-        }
-        Operation::Transfer { to: 0, .. } => "transfer leadership to any voter".to_owned(),
-        Operation::Transfer { to, .. } => format!("transfer leadership to n{to}"),
-        Operation::CancelTransfer => "cancel the leadership transfer".to_owned(),
-        Operation::Campaign { .. } => "start an election".to_owned(),
-        Operation::StepDown => "step down".to_owned(),
-        Operation::ForgetLeader => "forget the current leader".to_owned(),
-        Operation::Eligibility { priority, can_lead } => {
-            let eligible = if *can_lead { "eligible" } else { "ineligible" };
-            format!("set its election priority to {priority} and become {eligible} as leader")
-        }
-        Operation::Lease { on: lease } => format!("switch leases {}", on(*lease)),
-        Operation::Conditional { what, .. } => {
-            format!("{} (as a conditional change)", operation(what))
-        }
-        Operation::TakeSnapshot => "take a snapshot".to_owned(),
-        Operation::SkipEntry => "skip the entry that makes state machines fail".to_owned(),
-        Operation::Capacity { level: 0 } => {
-            "reject all writes because its storage is full".to_owned()
-        }
-        Operation::Capacity { level: 1 } => {
-            "accept only membership changes because its storage is nearly full".to_owned()
-        }
-        Operation::Capacity { .. } => {
-            "accept all writes again because its storage has free space".to_owned()
-        }
-        Operation::Unreachable { peer: 0 } => "mark peers as unreachable".to_owned(),
-        Operation::Unreachable { peer } => format!("mark n{peer} as unreachable"),
-        Operation::FailWrite => "simulate a failure of its next disk write".to_owned(),
-        Operation::Disable { off: true } => "disable itself".to_owned(),
-        Operation::Disable { off: false } => "enable itself again".to_owned(),
-        Operation::Shutdown => "shut down gracefully".to_owned(),
     }
 }
 

@@ -1,29 +1,28 @@
-//! The facts that a traced run records so that it can be explained.
+//! The events that a traced run records, as data.
 //!
-//! A trace line names an event and the basic state of its node. An explanation needs more: the
-//! contents of messages, what each node knew, what was durable, and what the node asked its driver
-//! to do. A traced run stores these facts in the field [`FIELD`] of each line. They are not part of
-//! the digest, and traces are compared without them. A run without a trace records nothing.
+//! A trace line names an event of the simulator and the basic state of its node. Its field [`FIELD`]
+//! lists all that followed from it: messages, writes, changes of state, steps of clients, and decisions
+//! of servers. These facts are not part of the digest, and traces are compared without them. A run
+//! without a trace records nothing. The package `raft-sim` makes sentences of them. No code may look
+//! into the text of a fact, which is only quoted.
 //!
 //! | module | purpose |
 //! | --- | --- |
-//! | `status` | names the parts of a node's state |
-//! | `field` | gives types to the parts on which decisions depend |
-//! | `internals` | lists the private fields of a node |
-//! | `messages` | describes messages and log entries |
-//! | `records` | describes the entries of the state machine layer |
-//! | `steps` | describes the other inputs and outputs of a node |
-//! | `obstacle` | names the lasting effects of faults |
-//! | `plain` | turns `Debug` output into words |
+//! | `field`, `status` | the parts of a node's state |
+//! | `internals` | the private fields of a node |
+//! | `messages`, `records` | messages and log entries |
+//! | `steps` | the other inputs and outputs of a node |
+//! | `obstacle` | the lasting effects of faults |
+//! | `plain` | words for the values of the system under test |
 
 mod field;
 pub mod internals;
-pub(crate) mod messages;
+pub mod messages;
 mod obstacle;
 pub mod plain;
 #[cfg(any(feature = "layer", feature = "runtime"))]
 mod records;
-pub mod status;
+pub(crate) mod status;
 pub mod steps;
 
 use core::cmp::Ordering;
@@ -33,12 +32,21 @@ use raft_json::{Map, Value};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    field::{Field, FieldValue, Meaning, NEW_DISK_MARK},
+    field::{Field, FieldValue, Meaning, Mode, Place},
     obstacle::{Obstacle, Obstacles},
+    steps::{NodeInput, NodeOutput},
 };
 pub use crate::subject::Topic;
 use crate::{
-    process::EntryId, schedule::Operation, subject::Subject, units::Ns, workload::kv::Call,
+    oracle::coverage::Point,
+    process::{EntryId, HardRecord, MessageLabel},
+    schedule::{
+        Operation,
+        strike::{Moment, Strike},
+    },
+    subject::{Details, Subject},
+    units::Ns,
+    workload::kv::{Call, Reply},
 };
 
 /// The field of a trace line that holds its evidence: a string with one JSON object per line. A
@@ -53,26 +61,48 @@ pub type Terms = Vec<(u64, u64)>;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Evidence {
-    /// The following facts, and the notes of the line after the first `notes`, happened at `t`,
-    /// which is later than the event.
-    Time { t: Ns, notes: usize },
-    /// The writes, messages and applied entries in the notes of the line after the first `notes`
-    /// are those of node `n`.
-    Actor { n: u64, notes: usize },
+    /// The following facts happened at `t`, which is later than the event.
+    Time { t: Ns },
+    /// The node sends a message about the log indexes `first` to `last`.
+    Send { n: u64, peer: u64, kind: String, first: u64, last: u64 },
+    /// The node issues a write. `hard` is its term and vote, if it has them. A vote of 0 is none.
+    Persist { n: u64, hard: Option<(u64, u64)> },
+    /// The node passes entries to its state machine.
+    Apply { n: u64, first: u64, last: u64 },
+    /// The node has stopped.
+    Down { n: u64, has_lost_writes: bool },
+    /// The node has lost all its data. It will rejoin as the incarnation `next`, if that is known.
+    Wiped { n: u64, next: Option<u64> },
+    /// Fault injection ends.
+    Healing {},
+    /// The client operation `op` advances.
+    Operation { op: u64, step: OperationStep },
+    /// A triggered fault hits the node.
+    Strike { n: u64, strike: Strike, moment: Moment },
+    /// The fault of this line has found nothing to hit.
+    FaultMissed {},
+    /// An operator makes a request after healing.
+    Upkeep { what: Operation, is_accepted: bool },
+    /// An operator has discarded history, so that terms and indexes may be used again.
+    Rewritten {},
+    /// An action of the simulated operator, or another event that explanations only quote.
+    Remark { text: String, about: Box<Subject> },
+    /// A server or client of the runtime makes a decision of the kind `point`, which `text` words.
+    Decided { process: String, point: Point, after: Prompt, text: String, about: Box<Subject> },
     /// The system declares deviations that make some unusual steps legal.
     Deviations(Deviations),
     /// A client begins operation `op`. The probe client is the one that the simulator adds.
     Call { op: u64, call: Call, is_probe: bool },
     /// The `view` of a node other than that of the event.
     View { n: u64, view: Value },
-    /// The parts of a node's state that changed. An empty value means that the part is gone.
-    Status { n: u64, fields: BTreeMap<String, String> },
+    /// The parts of a node's state that changed. A part that is gone has its usual value.
+    Status { n: u64, fields: Vec<(Field, Meaning)> },
     /// The log in memory was replaced from index `from` on.
     Log { n: u64, from: u64, terms: Terms },
     /// The log now starts after a snapshot, which covers entries with these terms.
     Base { n: u64, terms: Terms },
     /// The node writes an entry that is more than a plain command.
-    Entry { n: u64, index: u64, term: u64, topic: Topic, text: String },
+    Entry { n: u64, index: u64, term: u64, topic: Topic, text: String, session: Option<u64> },
     /// The durable state changed: the term and vote, and the log from index `from` on.
     Durable { n: u64, hard: Option<(u64, u64)>, from: Option<u64>, terms: Terms },
     /// The node sends a message to `peer`.
@@ -81,10 +111,10 @@ pub enum Evidence {
     Received { n: u64, peer: u64, message: Message },
     /// An operator makes a request.
     Request { n: u64, what: Operation },
-    /// The node receives another input, which `text` describes as a predicate.
-    Input { n: u64, topic: Topic, text: String },
-    /// The node emits another output, which `text` describes as a predicate.
-    Output { n: u64, topic: Topic, text: String },
+    /// The node receives another input.
+    Input { n: u64, input: NodeInput },
+    /// The node emits another output.
+    Output { n: u64, output: NodeOutput },
     /// The node crashed, and lost power if `power` is set.
     Crash { n: u64, power: bool },
     /// The subject of the violation that ended the run. Only the last line has this fact.
@@ -114,6 +144,93 @@ pub enum Evidence {
     Overdue(Overdue),
     /// The run ended at `t`. Only the last line has this fact.
     End { t: Ns },
+}
+
+impl Evidence {
+    /// Returns whether even the traces of the earliest releases state facts of this kind. Those lack the
+    /// contents of messages and disks, which an explanation must then guess.
+    pub const fn is_basic(&self) -> bool {
+        matches!(
+            self,
+            Self::Time { .. }
+                | Self::Send { .. }
+                | Self::Persist { .. }
+                | Self::Apply { .. }
+                | Self::Down { .. }
+                | Self::Wiped { .. }
+                | Self::Healing {}
+                | Self::Operation { .. }
+                | Self::Strike { .. }
+                | Self::FaultMissed {}
+                | Self::Upkeep { .. }
+                | Self::Rewritten {}
+                | Self::Remark { .. }
+                | Self::Violation(_)
+        )
+    }
+
+    /// Returns the fact that `node` issues a write with the hard state `hard`.
+    pub(crate) fn persist(node: raft_core::NodeId, hard: Option<HardRecord>) -> Self {
+        let hard = hard.map(|hard| (hard.term.0, hard.vote.map_or(0, |vote| vote.0)));
+        Self::Persist { n: node.0, hard }
+    }
+
+    /// Returns the fact that `node` sends a message with this `label` to `to`.
+    pub(crate) fn send(
+        node: raft_core::NodeId,
+        to: raft_core::NodeId,
+        label: &MessageLabel,
+    ) -> Self {
+        let kind = label.kind.name().to_owned();
+        Self::Send { n: node.0, peer: to.0, kind, first: label.first.0, last: label.last.0 }
+    }
+}
+
+impl From<Details> for Evidence {
+    fn from(Details { text, subject, .. }: Details) -> Self {
+        Self::Remark { text, about: subject }
+    }
+}
+
+/// A step of a client operation.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum OperationStep {
+    /// A client of the schedule starts the operation.
+    Begun { client: u64 },
+    /// Node `n` accepts the request.
+    Accepted { n: u64 },
+    /// Node `n` rejects the request.
+    Declined { n: u64, why: String },
+    /// The client receives the `reply`.
+    Returned { index: u64, reply: Reply },
+    /// The client learns that the operation has had no effect.
+    Rejected,
+    /// The client gives up without knowing the outcome.
+    Abandoned,
+    /// `caller` makes a call to an application, whose `request` is a phrase such as "opens a session".
+    Called { caller: String, request: String },
+    /// The call succeeds, with any `result`, which may come from the entry at `index`.
+    Succeeded { result: Option<String>, index: Option<u64> },
+    /// The call fails with `error`, which is of the kind `point`.
+    Failed { error: String, point: Option<Point> },
+    /// The caller drops the call.
+    Dropped,
+}
+
+/// The input that an engine of the runtime was handling when it made a decision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Prompt {
+    Start,
+    /// Bytes have arrived.
+    Message,
+    /// A connection has been opened or closed.
+    Connection,
+    /// Work on a disk or a state machine has finished.
+    Work,
+    /// A timer has expired, or a handle has made a call.
+    TimerOrCall,
 }
 
 /// The last entry from before the start of a group, such as the end of a restored backup. The
@@ -222,8 +339,16 @@ pub fn of(fields: &Map<String, Value>) -> impl Iterator<Item = Evidence> {
 
 /// Returns the evidence whose variant has the name `kind` in a trace, without parsing the rest.
 pub fn of_kind(fields: &Map<String, Value>, kind: &str) -> impl Iterator<Item = Evidence> {
+    of_kinds(fields, move |name| name == kind)
+}
+
+/// Returns the evidence whose variant has a name that `is_wanted`, without parsing the rest.
+pub fn of_kinds(
+    fields: &Map<String, Value>,
+    is_wanted: impl Fn(&str) -> bool,
+) -> impl Iterator<Item = Evidence> {
     let all = fields.get(FIELD).and_then(Value::as_str).unwrap_or_default();
-    let wanted = all.lines().filter(move |fact| fact.split('"').nth(1) == Some(kind));
+    let wanted = all.lines().filter(move |fact| fact.split('"').nth(1).is_some_and(&is_wanted));
     wanted.filter_map(parse)
 }
 
@@ -243,7 +368,7 @@ pub fn append(fields: &mut Map<String, Value>, fact: &Evidence) {
 }
 
 /// Formats node ids as a list, for example `n1, n2 and n3`.
-pub(crate) fn nodes(list: &[raft_core::NodeId]) -> String {
+pub fn nodes(list: &[raft_core::NodeId]) -> String {
     match list {
         [] => String::new(),
         [only] => only.to_string(),

@@ -124,7 +124,10 @@ pub(crate) fn of_envelope(envelope: &Envelope) -> Message {
             Some(index) => format!("the read index {index}"),
             None => "a rejection of the read index request".to_owned(),
         },
-        Core::InstallMeta(install) => format!("the metadata of {}", snapshot(&install.meta)),
+        Core::InstallMeta(install) => {
+            let meta = &install.meta;
+            format!("the metadata of the snapshot at index {} ({})", meta.index(), contents(meta))
+        }
         Core::NotMember(notice) => format!(
             "a notice that it is not a member (configuration index {}, commit index {})",
             notice.configuration_index, notice.commit
@@ -142,7 +145,7 @@ pub(crate) fn of_talk(label: &MessageLabel, talk: &impl core::fmt::Debug) -> Mes
 /// Describes a message of a chunked snapshot transfer.
 pub(crate) fn of_chunk(chunk: &ChunkMessage) -> Message {
     let stream = chunk.stream();
-    let contents = match chunk {
+    let part = match chunk {
         ChunkMessage::Offer { meta, .. } => format!("an offer of {} bytes", meta.size_bytes),
         ChunkMessage::Data { offset, bytes, .. } => {
             format!("{} bytes at offset {offset}", bytes.len())
@@ -154,12 +157,12 @@ pub(crate) fn of_chunk(chunk: &ChunkMessage) -> Message {
         _ => "a message".to_owned(),
     };
 
-    let text = format!("{contents} of the snapshot at index {}", stream.position.index);
+    let text = format!("{part} of the snapshot at index {}", stream.position.index);
     Message { text, ..of_label(&MessageLabel::plain(MessageKind::CHUNK, stream.term)) }
 }
 
-/// Describes a snapshot, for example `the snapshot at index 7 (voters n1 and n2)`.
-pub(crate) fn snapshot(meta: &SnapshotMeta) -> String {
+/// Describes the members and settings of a snapshot, for example `voters n1 and n2`.
+pub(super) fn contents(meta: &SnapshotMeta) -> String {
     let data = if meta.lacks_data() { "no data; " } else { "" };
     let label = if meta.label > 0 { format!("; label {}", meta.label) } else { String::new() };
     let settings = match meta.settings.version {
@@ -167,13 +170,14 @@ pub(crate) fn snapshot(meta: &SnapshotMeta) -> String {
         version => format!("; settings version {version}"),
     };
     let members = configuration(&meta.configuration);
-    format!("the snapshot at index {} ({data}{members}{settings}{label})", meta.index())
+    format!("{data}{members}{settings}{label}")
 }
 
 /// Describes an entry that node `n` writes, unless it is a no-op, a plain command or the initial
 /// settings. If `has_sessions` is set, commands are records of the state machine layer.
 pub(crate) fn of_entry(n: u64, entry: &Entry, has_sessions: bool) -> Option<Evidence> {
     let payload = entry.payload.clone();
+    let mut session = None;
     let (topic, text) = match EntryKind(entry.kind) {
         EntryKind::CONFIGURATION => {
             let members = configuration(&Configuration::decode(payload).ok()?);
@@ -196,7 +200,9 @@ pub(crate) fn of_entry(n: u64, entry: &Entry, has_sessions: bool) -> Option<Evid
         EntryKind::SKIP => (Topic::Machine, "a decision to skip a command".to_owned()),
         EntryKind::QUERY => (Topic::Read, "a read through the log".to_owned()),
         EntryKind::COMMAND if has_sessions => {
-            (Topic::Session, format!("{}, timestamp {}", record(&payload)?, time(entry.stamp)))
+            let (text, of) = record(&payload)?;
+            session = of;
+            (Topic::Session, format!("{text}, timestamp {}", time(entry.stamp)))
         }
         EntryKind::COMMAND if entry.label > 0 => {
             (Topic::Client, format!("a command with label {}", entry.label))
@@ -207,12 +213,12 @@ pub(crate) fn of_entry(n: u64, entry: &Entry, has_sessions: bool) -> Option<Evid
     let is_labelled = entry.label > 0 && topic != Topic::Client;
     let text = if is_labelled { format!("{text}; label {}", entry.label) } else { text };
     let LogPosition { index, term } = entry.position;
-    Some(Evidence::Entry { n, index: index.0, term: term.0, topic, text })
+    Some(Evidence::Entry { n, index: index.0, term: term.0, topic, text, session })
 }
 
 /// Without the state machine layer, no system writes its records.
 #[cfg(not(any(feature = "layer", feature = "runtime")))]
-const fn record(_: &bytes::Bytes) -> Option<String> {
+const fn record(_: &bytes::Bytes) -> Option<(String, Option<u64>)> {
     None
 }
 
@@ -257,6 +263,6 @@ fn log_end(position: LogPosition) -> String {
 }
 
 /// Formats a range of log indexes, for example `entry 3` or `entries 3 to 7`.
-pub(crate) fn range(first: u64, last: u64) -> String {
+pub fn range(first: u64, last: u64) -> String {
     if first == last { format!("entry {first}") } else { format!("entries {first} to {last}") }
 }
