@@ -294,7 +294,6 @@ impl ClusterRun {
     }
 }
 
-
 fn traced() -> RunOptions {
     RunOptions { trace: true, ..RunOptions::default() }
 }

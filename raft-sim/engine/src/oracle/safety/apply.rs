@@ -6,6 +6,7 @@
 
 use raft_core::{LogIndex, NodeId};
 
+use crate::oracle::Cause;
 use crate::{
     evidence::Topic,
     oracle::{
@@ -236,7 +237,8 @@ impl Apply {
                         "{node} applied index {index}, and its {part} differs from an earlier \
                              apply of that index"
                     )
-                    .about(&[&node, &index]),
+                    .about(&[&node, &index])
+                    .because(Cause::StateDiffers),
                 )
             }
             // Entries are applied without gaps, so the first application of an index extends the
