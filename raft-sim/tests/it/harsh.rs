@@ -231,3 +231,25 @@ fn assert_progress_is_checked(seeds: impl Iterator<Item = u64>) {
     }
     assert!(checks[1] > checks[0], "{checks:?}");
 }
+
+#[test]
+fn any_coverage_point_can_trigger_a_fault() {
+    let crashes_of_leaders = |name: &str| {
+        let fault = raft_json::json!({"kind": "at-moment", "moment": name, "after_outputs": 0, "strike": "kill", "for_ns": 1000});
+        let fault: Fault = raft_json::from_value(fault).unwrap();
+        assert_eq!(raft_json::json!(fault)["moment"], name);
+
+        let transfer = Fault::Operate {
+            node: Fault::TO_LEADER,
+            what: Operation::Transfer { to: 0, replace: false },
+        };
+        let mut schedule = calm_with(1, [fault, transfer]);
+        schedule.faults[0].at_ns = 0;
+        let outcome = System::of::<Core>().run(&schedule, &RunOptions::default());
+        assert_eq!(outcome.verdict, Verdict::Clean);
+        outcome.stats.hits(Point::LeaderCrashed)
+    };
+
+    assert_eq!(crashes_of_leaders("transfer-asked"), 1);
+    assert_eq!(crashes_of_leaders("write-failed"), 0);
+}

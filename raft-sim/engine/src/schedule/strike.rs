@@ -5,11 +5,16 @@
 //! disk. Faults at random times rarely produce one, so triggered faults fire in the very step in
 //! which the chosen event occurs.
 
-use serde::{Deserialize, Serialize};
+use serde::{
+    Deserialize, Deserializer, Serialize, Serializer,
+    de::{IntoDeserializer, value},
+};
+
+use crate::oracle::coverage::Point;
 
 /// A protocol event on a node that can trigger a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[serde(remote = "Self", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Moment {
     /// The node becomes leader.
@@ -37,6 +42,27 @@ pub enum Moment {
     DiskRead,
     /// A driver boots its node from a disk that has a log.
     Booted,
+    /// The run reaches this coverage point, such as a decision of the runtime. A schedule gives the name of
+    /// the point. Drivers do not have these moments.
+    #[serde(skip)]
+    Point(Point),
+}
+
+impl Serialize for Moment {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Point(point) => point.serialize(serializer),
+            _ => Self::serialize(self, serializer),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Moment {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let name = String::deserialize(deserializer)?;
+        let point: Result<_, value::Error> = Point::deserialize(name.as_str().into_deserializer());
+        point.map(Self::Point).or_else(|_| Self::deserialize(name.into_deserializer()))
+    }
 }
 
 /// The fault that is injected on a node when a [`Moment`] occurs.

@@ -13,6 +13,7 @@ use super::{
 use crate::{
     explain::evidence::{Evidence, OperationStep, Prompt, Topic, plain},
     oracle::{Subject, coverage::Point},
+    schedule::strike::Moment,
 };
 
 /// Describes `fact`, unless other actions cover it. A step of a client operation is also recorded in
@@ -38,7 +39,11 @@ pub(super) fn describe(fact: &Evidence, clients: &mut Clients<'_>) -> Option<Act
         }
         Evidence::Wiped { n, next: None } => fault(*n, format!("n{n} has lost its data")),
         Evidence::Strike { n, strike, moment } => {
-            let (strike, moment) = (plain::words(strike), plain::words(moment));
+            let strike = plain::words(strike);
+            let moment = match moment {
+                Moment::Point(point) => point.name().to_owned(),
+                moment => plain::words(moment),
+            };
             fault(*n, format!("a triggered fault hits n{n}: {strike} (trigger: {moment})"))
         }
         Evidence::FaultMissed {} => {

@@ -287,7 +287,12 @@ pub fn cut(links: &[(u64, u64)]) -> String {
 }
 
 fn describe_trigger(node: &str, moment: Moment, strike: Strike) -> String {
+    let reached;
     let moment = match moment {
+        Moment::Point(point) => {
+            reached = format!("reaches the coverage point `{}`", point.name());
+            &reached
+        }
         Moment::Elected => "is elected",
         Moment::ChangeWritten => "writes a membership change",
         Moment::OperationAccepted => "accepts an operator's request",

@@ -127,7 +127,7 @@ impl World<'_> {
 
     fn arm(&mut self, fault: TriggeredFault, word: u64) {
         if fault.moment != Moment::FileCreated || !fault.is_crash() {
-            return self.triggers.arm(fault);
+            return self.triggers.arm(fault, self.watch.oracles.hits());
         }
 
         // Only the disk sees this moment, so the fault waits at one node, which should be a member.

@@ -107,7 +107,8 @@ impl World<'_> {
                 self.count_fault(AxisId::Recovery, applied);
             }
             &Fault::AtMoment { moment, node, after_outputs, strike, for_ns } => {
-                self.triggers.arm(TriggeredFault { moment, node, after_outputs, strike, for_ns });
+                let fault = TriggeredFault { moment, node, after_outputs, strike, for_ns };
+                self.triggers.arm(fault, self.watch.oracles.hits());
             }
             Fault::Hang { node, what, for_ns } => {
                 let target = self.hosts.at(*node);

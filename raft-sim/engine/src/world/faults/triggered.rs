@@ -69,7 +69,11 @@ fn has_occurred(
             emits(&|effect| matches!(effect, Effect::Persist { snapshot: Some(_), .. }))
         }
         Moment::InstallBegun => emits(&|effect| matches!(effect, Effect::InstallSnapshot { .. })),
-        Moment::Recovering | Moment::FileCreated | Moment::DiskRead | Moment::Booted => false,
+        Moment::Recovering
+        | Moment::FileCreated
+        | Moment::DiskRead
+        | Moment::Booted
+        | Moment::Point(_) => false,
     }
 }
 
@@ -84,9 +88,15 @@ impl World<'_> {
         answer: Option<Answer>,
     ) -> Option<TriggeredFault> {
         let host = &self.hosts[n];
-        self.triggers.take(host.id, |moment| {
-            has_occurred(moment, host, effects, request, answer, &self.history)
-        })
+        let occurs = |moment| has_occurred(moment, host, effects, request, answer, &self.history);
+        self.triggers.take(host.id, occurs).or_else(|| self.take_reached_fault(n))
+    }
+
+    /// Removes and returns the first armed fault whose coverage point has just been reached, if node `n` runs.
+    pub(crate) fn take_reached_fault(&mut self, n: usize) -> Option<TriggeredFault> {
+        let host = &self.hosts[n];
+        host.process.as_ref()?;
+        self.triggers.take_reached(host.id, self.watch.oracles.hits())
     }
 
     /// Injects the triggered `fault` on node `n`.

@@ -26,6 +26,11 @@ impl TriggeredFault {
         self.node == Fault::ANY_NODE || self.node == node.0
     }
 
+    /// Returns the count of the fault's coverage point among `hits`, or 0 if it waits for another moment.
+    const fn count_in(&self, hits: &[u64]) -> u64 {
+        if let Moment::Point(point) = self.moment { hits[point as usize] } else { 0 }
+    }
+
     /// Returns whether the fault ends the process.
     pub(crate) const fn is_crash(&self) -> bool {
         matches!(self.strike, Strike::Kill | Strike::PowerLoss | Strike::PowerLossOfAll)
@@ -44,6 +49,8 @@ struct Waiting {
     fault: TriggeredFault,
     /// The node whose disk will crash at the fault's moment.
     reserved_for: Option<NodeId>,
+    /// How often the run had reached the fault's coverage point when that was last checked.
+    hits: u64,
 }
 
 /// The armed faults, in the order in which they were armed.
@@ -53,8 +60,9 @@ pub struct Triggers {
 }
 
 impl Triggers {
-    pub fn arm(&mut self, fault: TriggeredFault) {
-        self.waiting.push(Waiting { fault, reserved_for: None });
+    /// Arms `fault`. `hits` is how often the run has reached each coverage point so far.
+    pub fn arm(&mut self, fault: TriggeredFault, hits: &[u64]) {
+        self.waiting.push(Waiting { fault, reserved_for: None, hits: fault.count_in(hits) });
     }
 
     /// Returns whether no fault is armed.
@@ -77,6 +85,20 @@ impl Triggers {
             |Waiting { fault, .. }: &Waiting| fault.applies_to(node) && occurs(fault.moment);
         let first = self.waiting.iter().position(is_due)?;
         Some(self.waiting.remove(first).fault)
+    }
+
+    /// Removes and returns the first fault for `node` whose coverage point the run has reached since the
+    /// last call, as its `hits` show.
+    pub fn take_reached(&mut self, node: NodeId, hits: &[u64]) -> Option<TriggeredFault> {
+        let mut first = None;
+        for (at, waiting) in self.waiting.iter_mut().enumerate() {
+            let count = waiting.fault.count_in(hits);
+            let is_reached = core::mem::replace(&mut waiting.hits, count) < count;
+            if is_reached && waiting.fault.applies_to(node) {
+                first.get_or_insert(at);
+            }
+        }
+        Some(self.waiting.remove(first?).fault)
     }
 
     /// Reserves the first unreserved fault that waits for `moment`, and returns that fault. Does

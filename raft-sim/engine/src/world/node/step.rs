@@ -141,7 +141,8 @@ impl World<'_> {
         if is_sampled && !self.manual.was_used() {
             self.report(n, Fact::Sampled);
         }
-        if let Some(fault) = triggered {
+        // The outputs of a step can reach coverage points too.
+        if let Some(fault) = triggered.or_else(|| self.take_reached_fault(n)) {
             self.strike(n, fault);
         }
 

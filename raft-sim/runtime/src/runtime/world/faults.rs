@@ -119,7 +119,8 @@ impl<A: Application> World<'_, A> {
                 (AxisId::Poison, self.client_ledger().lock().breaking.insert(NodeId(node)))
             }
             Fault::AtMoment { moment, node, after_outputs, strike, for_ns } => {
-                self.triggers.arm(TriggeredFault { moment, node, after_outputs, strike, for_ns });
+                let fault = TriggeredFault { moment, node, after_outputs, strike, for_ns };
+                self.triggers.arm(fault, self.watch.oracles.hits());
                 return None;
             }
             Fault::Incident { node, what, for_ns } => {

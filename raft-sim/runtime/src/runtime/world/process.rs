@@ -389,6 +389,9 @@ impl<'a, A: Application> World<'a, A> {
         self.check_hung_leader(host);
         self.observe_groups(host);
 
+        let trigger = trigger.or_else(|| {
+            self.triggers.take_reached(self.servers.get(host)?.id, self.watch.oracles.hits())
+        });
         let carried_out = trigger.map_or(usize::MAX, |trigger| trigger.outputs_left());
         for action in actions.into_iter().take(carried_out) {
             self.carry_out(host, action);

@@ -167,3 +167,33 @@ fn committed_configurations_are_counted() {
     };
     assert!((0..20).any(has_changes));
 }
+
+#[test]
+fn a_fault_follows_a_decision_of_the_runtime_at_once() {
+    use crate::{
+        oracle::coverage::Point,
+        schedule::{
+            Fault, TimedFault,
+            strike::{Moment, Strike},
+        },
+    };
+
+    let mut schedule = swarm::schedule(swarm::plan("runtime", 1).unwrap(), 1, "runtime");
+    schedule.plan.events_max = 300;
+    let moment = Moment::Point(Point::PeerConnected);
+    let fault =
+        Fault::AtMoment { moment, node: 2, after_outputs: 0, strike: Strike::Kill, for_ns: 1_000 };
+    schedule.faults = vec![TimedFault { id: 1, at_ns: 0, fault }];
+
+    let outcome = system().run(&schedule, &RunOptions { trace: true, ..RunOptions::default() });
+    let mut facts = outcome.trace.iter().flat_map(|line| evidence::of(&line.rest));
+    facts.find(|fact| matches!(fact, Evidence::Decided { process, point: Point::PeerConnected, .. } if process == "n2")).expect("n2 connects to a peer");
+
+    let is_later_step = |fact: &Evidence| {
+        matches!(fact, Evidence::Strike { .. } | Evidence::Time { .. } | Evidence::Received { .. })
+    };
+    assert_eq!(
+        facts.find(is_later_step),
+        Some(Evidence::Strike { n: 2, strike: Strike::Kill, moment })
+    );
+}
