@@ -291,10 +291,8 @@ pub(super) fn run_file_task<F: Format>(
             response = Some((caller, number, reply));
         }
         FileTask::Remove(name) => {
-            warning = files
-                .remove(&name)
-                .err()
-                .map(|error| Decision::SnapshotNotRemoved { error: error.into() })
+            let failure = files.remove(&name).err();
+            warning = failure.map(|error| Decision::SnapshotNotRemoved { error: error.into() });
         }
     }
 
