@@ -33,6 +33,8 @@ pub mod escape;
 pub mod evidence;
 pub mod exit;
 #[doc(hidden)]
+pub mod explain;
+#[doc(hidden)]
 pub mod files;
 #[cfg(feature = "embed")]
 #[doc(hidden)]

@@ -15,9 +15,9 @@ use super::{
     host::{Claim, Host},
     network::frame::Seat,
 };
-use crate::engine::Decision;
 use crate::{
     Error, Result,
+    engine::Decision,
     request::{
         call::Timeout,
         changes::{CommittedConfiguration, PendingChange},

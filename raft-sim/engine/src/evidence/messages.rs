@@ -263,6 +263,6 @@ fn log_end(position: LogPosition) -> String {
 }
 
 /// Formats a range of log indexes, for example `entry 3` or `entries 3 to 7`.
-pub fn range(first: u64, last: u64) -> String {
+pub(crate) fn range(first: u64, last: u64) -> String {
     if first == last { format!("entry {first}") } else { format!("entries {first} to {last}") }
 }

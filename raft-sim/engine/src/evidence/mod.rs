@@ -17,7 +17,7 @@
 
 mod field;
 pub mod internals;
-pub mod messages;
+pub(crate) mod messages;
 mod obstacle;
 pub mod plain;
 #[cfg(any(feature = "layer", feature = "runtime"))]
@@ -368,7 +368,7 @@ pub fn append(fields: &mut Map<String, Value>, fact: &Evidence) {
 }
 
 /// Formats node ids as a list, for example `n1, n2 and n3`.
-pub fn nodes(list: &[raft_core::NodeId]) -> String {
+pub(crate) fn nodes(list: &[raft_core::NodeId]) -> String {
     match list {
         [] => String::new(),
         [only] => only.to_string(),

@@ -2,7 +2,7 @@
 
 use raft_core::{LogIndex, rsm::SessionId};
 
-use super::{About, Checked, Defect, Details, Op};
+use super::{About, Checked, Defect, Op};
 
 /// Something that is still outstanding at the deadline of a phase.
 pub enum Overdue {

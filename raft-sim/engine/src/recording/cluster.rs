@@ -20,11 +20,10 @@ use super::{
     files::{NodeRecording, find},
     node::{NextStep, RecordedNode},
 };
-use crate::evidence::Evidence;
-use crate::oracle::About;
 use crate::{
     error::CliError,
-    oracle::{Observation, OracleLevel, OracleSetup, Oracles, Rule, RuleSet},
+    evidence::Evidence,
+    oracle::{About, Observation, OracleLevel, OracleSetup, Oracles, Rule, RuleSet},
     outcome::{FatesMet, RunOutcome, RunStats, Verdict},
     process::{Claim, MessageLabel, Promises},
     schedule::{
@@ -356,7 +355,7 @@ impl Cluster {
     fn uncheckable_rule(&self) -> Option<Rule> {
         let broken =
             self.watch.broken.as_ref().filter(|broken| NEED_LAST_STEPS.contains(&broken.rule))?;
-        let index = broken.subject.as_ref()?.entries.last()?;
+        let index = broken.subject.entries.last()?;
         self.unrecorded_messages.is_some_and(|last| *index <= last.0).then_some(broken.rule)
     }
 

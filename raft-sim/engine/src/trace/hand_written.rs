@@ -12,8 +12,8 @@ use serde::Deserialize;
 
 pub use self::file_role::FileRole;
 use super::spelling;
-use crate::evidence::{self, Evidence};
 use crate::{
+    evidence::{self, Evidence},
     files,
     outcome::{Line, RunOutcome, Verdict},
     schedule::{Fault, Schedule, TimedFault, plan::AxisId},

@@ -9,8 +9,8 @@ use raft_core::Role;
 pub(crate) use state::{Phases, Stage};
 
 use super::{Event, World, excuses::HealedCluster, node::host::Host, queue::Class};
-use crate::evidence::Evidence;
 use crate::{
+    evidence::Evidence,
     oracle::Observation,
     process::Input,
     schedule::{Operation, plan::AxisId, strike::Demand},
@@ -191,7 +191,7 @@ impl World<'_> {
         let phase = self.phases.stage().phase();
 
         self.watch.digest.word(PHASE_END_TAG | self.phases.stage() as u64);
-        if phase == Phase::Chaos {
+        if self.phases.stage() == Stage::Chaos {
             self.watch.note(|| Evidence::Healing {});
         }
         self.watch.see(Observation::PhaseEnded { phase, reached, recoverable, missing: &missing });

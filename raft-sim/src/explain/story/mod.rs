@@ -59,18 +59,18 @@ mod notes;
 mod obstacles;
 mod outage;
 mod requests;
-pub mod rules;
+
 mod sentences;
 mod stall;
 mod steps;
 mod tag;
 mod traffic;
 mod unfinished;
-pub mod words;
 
 use std::collections::BTreeMap;
 
 use raft_json::Value;
+pub use raft_sim_engine::explain::{rules, words};
 
 pub use account::{Account, Sentence};
 use actions::{Action, Kind, Narrator};

@@ -13,10 +13,12 @@ use super::{
     links::{Links, Origin, Sender},
     rejection::Rejection,
 };
-use crate::engine::Decision;
 use crate::{
     Error,
-    engine::network::{Network, routed::Route},
+    engine::{
+        Decision,
+        network::{Network, routed::Route},
+    },
     request::call::Timeout,
 };
 

@@ -17,11 +17,11 @@ use raft_core::{
 };
 
 use super::search::Search;
-use crate::engine::decision::Decisions;
 use crate::{
     Error,
     engine::{
         ConnectionId, Identity, Settings,
+        decision::Decisions,
         host::Finding,
         network::{
             Closed, Failure, FailureKind, Network, Owner, Watchdog,

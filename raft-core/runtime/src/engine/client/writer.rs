@@ -24,9 +24,9 @@ use super::{
     sessions::{Part, Purpose, Session, Sessions, Waiter},
     watches::{Registration, Watches},
 };
-use crate::engine::Decision;
 use crate::{
     Error, Replicated, Result, boundary,
+    engine::Decision,
     request::{
         call::complete,
         messages::OpenSession,

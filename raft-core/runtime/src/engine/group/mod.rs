@@ -33,8 +33,8 @@ use raft_core::{
 };
 
 use self::comparison::Comparer;
-pub(super) use self::conflict::Conflict;
 pub(super) use self::{
+    conflict::Conflict,
     replica::Replica,
     restart::{Recipe, Restart, capture_initial, reset},
     state_checks::{FinalStateJob, check_loaded},
@@ -44,8 +44,7 @@ use super::{
     network::{Failure, comparison::ComparisonMessage},
     settings::Checks,
 };
-use crate::engine::Decision;
-use crate::{Result, request::command::CommandReply, store::Storage};
+use crate::{Result, engine::Decision, request::command::CommandReply, store::Storage};
 
 /// The sender of a request, to which the response must go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -19,10 +19,10 @@ use super::{
     snapshot_builder::{Base, Source},
     state_checks::{FinalState, check_loaded, check_types},
 };
-use crate::engine::Decision;
 use crate::{
     Error, Result,
     boundary::{Panic, contain},
+    engine::Decision,
     error::loading_panicked,
     schema::Schema,
     store::{Lifetime, Snapshots},

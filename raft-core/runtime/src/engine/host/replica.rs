@@ -18,11 +18,10 @@ use super::{
     repair::lost_writes::Reminders,
     services::Services,
 };
-use crate::engine::Decision;
 use crate::{
     Result,
     engine::{
-        Level, Observer,
+        Decision, Level, Observer,
         group::{Caller, Group, GroupOutput},
         network::{
             Failure,

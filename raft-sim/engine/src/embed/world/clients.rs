@@ -7,14 +7,13 @@ use std::collections::BTreeMap;
 use raft_core::{LogIndex, Role};
 
 use super::{Event, Phase, World, choose};
-use crate::evidence::Evidence;
-use crate::evidence::OperationStep;
 use crate::{
     embed::{
         Activity, Reply, Request,
         judge::{Asked, Machine, quoted},
         request::Answer,
     },
+    evidence::{Evidence, OperationStep},
     oracle::coverage::Point,
     schedule::ClientOp,
     units::Ns,

@@ -1,10 +1,9 @@
 //! Injects the timed and the triggered faults of a schedule.
 
 use super::{Event, Phase, World, choose, server_of};
-use crate::evidence::Evidence;
 use crate::{
     embed::Activity,
-    evidence::Obstacle,
+    evidence::{Evidence, Obstacle},
     fs::Failure,
     schedule::{
         Fault, Operation, TimedFault,

@@ -22,10 +22,9 @@ use super::{
     judge::{Ledger, Transport, Written},
     model::AnyModel,
 };
-use crate::oracle::About;
 use crate::{
     fault::fates::Fates,
-    oracle::{Check, Defect, OracleSetup, Oracles, Rule, coverage::Point},
+    oracle::{About, Check, Defect, OracleSetup, Oracles, Rule, coverage::Point},
     outcome::{FatesMet, LinHow, RunOptions, RunOutcome, RunStats, Verdict},
     process::{Liberties, Promises},
     schedule::Schedule,

@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 use raft_core::{ConfigAction, ConfigChange, LogIndex, NodeId, Role, driver::NodeState};
 
 use super::{World, choose, server_of};
-use crate::evidence::Evidence;
 use crate::{
     embed::{Activity, Request},
-    evidence::plain,
+    evidence::{Evidence, plain},
     oracle::{Observation, coverage::Point},
     schedule::Operation,
 };

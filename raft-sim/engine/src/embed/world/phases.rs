@@ -3,10 +3,10 @@
 use raft_core::{NodeId, driver::NodeState};
 
 use super::{World, server_of};
-use crate::evidence::Evidence;
 use crate::{
     embed::{Activity, judge::Duties},
-    oracle::{About, Check, Defect, Details},
+    evidence::Evidence,
+    oracle::{About, Check, Defect},
 };
 
 /// The time after healing in which a run must reach its last goal, in election timeouts. It covers the

@@ -70,8 +70,13 @@ fn report_excess(node: NodeId, loads: &Loads) -> Check {
 
 #[cfg(test)]
 mod tests {
-    use crate::oracle::testkit::{ALL, Kit};
-    use crate::{oracle::Rule::Bounded, process::Promises};
+    use crate::{
+        oracle::{
+            Rule::Bounded,
+            testkit::{ALL, Kit},
+        },
+        process::Promises,
+    };
 
     #[test]
     fn each_load_over_its_limit_is_detected() {

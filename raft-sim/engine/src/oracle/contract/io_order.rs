@@ -167,8 +167,11 @@ mod tests {
     use raft_core::{Role, Term};
 
     use super::*;
-    use crate::oracle::testkit::{Kit, Outcome, entry};
-    use crate::oracle::{Observation, Rule, Rule::LaneOrder as ID};
+    use crate::oracle::{
+        Observation, Rule,
+        Rule::LaneOrder as ID,
+        testkit::{Kit, Outcome, entry},
+    };
 
     #[test]
     fn a_gap_between_writes_is_detected() {

@@ -34,9 +34,12 @@ impl Pure {
 
 #[cfg(test)]
 mod tests {
-    use crate::oracle::testkit::{ALL, Kit};
     use crate::{
-        oracle::{Observation, Rule::Pure},
+        oracle::{
+            Observation,
+            Rule::Pure,
+            testkit::{ALL, Kit},
+        },
         process::Promises,
     };
     use raft_core::NodeId;

@@ -6,7 +6,7 @@
 
 use raft_core::{LogIndex, NodeId};
 
-use crate::oracle::{About, Check, Defect, Details, Phase, Rule, broken};
+use crate::oracle::{About, Check, Defect, Phase, Rule, broken};
 
 /// The `converges` oracle.
 #[derive(Clone, Debug, Default)]
@@ -74,8 +74,7 @@ impl Convergence {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle::testkit::Kit;
-    use crate::oracle::{Observation, Rule::Converges};
+    use crate::oracle::{Observation, Rule::Converges, testkit::Kit};
 
     fn quiesced(reached: bool, recoverable: bool) -> Observation<'static> {
         let missing = "n3 is at 4 of 9";

@@ -54,8 +54,7 @@ impl Liveness {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle::testkit::Kit;
-    use crate::oracle::{Observation, Rule::Live};
+    use crate::oracle::{Observation, Rule::Live, testkit::Kit};
 
     fn ended(phase: Phase, reached: bool, recoverable: bool) -> Observation<'static> {
         Observation::PhaseEnded { phase, reached, recoverable, missing: "nobody leads" }

@@ -37,8 +37,10 @@ impl AppendOnly {
 
 #[cfg(test)]
 mod tests {
-    use crate::oracle::Rule::LeaderAppendOnly;
-    use crate::oracle::testkit::{Kit, entry};
+    use crate::oracle::{
+        Rule::LeaderAppendOnly,
+        testkit::{Kit, entry},
+    };
 
     #[test]
     fn a_leader_that_truncates_its_log_is_detected() {

@@ -6,11 +6,10 @@
 
 use raft_core::{LogIndex, NodeId};
 
-use crate::oracle::Cause;
 use crate::{
     evidence::Topic,
     oracle::{
-        About, Check, Rule, broken,
+        About, Cause, Check, Rule, broken,
         mirrors::{Mirrors, NODES_MAX},
     },
     process::EntryId,

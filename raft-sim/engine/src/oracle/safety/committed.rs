@@ -95,8 +95,10 @@ impl Committed {
 
 #[cfg(test)]
 mod tests {
-    use crate::oracle::Rule::CommittedImmutable;
-    use crate::oracle::testkit::{Kit, entry};
+    use crate::oracle::{
+        Rule::CommittedImmutable,
+        testkit::{Kit, entry},
+    };
 
     #[test]
     fn committing_something_else_at_an_index_is_detected() {

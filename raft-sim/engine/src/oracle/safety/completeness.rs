@@ -72,8 +72,10 @@ impl Completeness {
 
 #[cfg(test)]
 mod tests {
-    use crate::oracle::Rule::LeaderCompleteness;
-    use crate::oracle::testkit::{Kit, entry};
+    use crate::oracle::{
+        Rule::LeaderCompleteness,
+        testkit::{Kit, entry},
+    };
 
     /// Returns a cluster in which n1 leads term 1, entries 1 and 2 are committed and stored on n1
     /// and n2, and n3 has only entry 1.

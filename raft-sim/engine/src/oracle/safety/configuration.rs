@@ -177,7 +177,7 @@ impl ConfigurationSafety {
 }
 
 /// Lists the voters of `view`, with the outgoing ones if its configuration is joint.
-fn halves(view: &crate::process::NodeView) -> String {
+fn halves(view: &NodeView) -> String {
     match view.outgoing.as_slice() {
         [] => format!("{:?}", view.voters),
         outgoing => format!("{:?} + {outgoing:?}", view.voters),

@@ -63,8 +63,10 @@ impl Durable {
 
 #[cfg(test)]
 mod tests {
-    use crate::oracle::Rule::CommittedDurable;
-    use crate::oracle::testkit::{Kit, hard};
+    use crate::oracle::{
+        Rule::CommittedDurable,
+        testkit::{Kit, hard},
+    };
 
     fn leader_with_two_entries() -> Kit {
         let mut kit = Kit::new(3);

@@ -62,8 +62,7 @@ mod tests {
     use raft_core::{NodeId, Role};
 
     use super::*;
-    use crate::oracle::Rule::ElectionSafety;
-    use crate::oracle::testkit::Kit;
+    use crate::oracle::{Rule::ElectionSafety, testkit::Kit};
 
     #[test]
     fn a_second_node_leading_the_term_is_detected() {

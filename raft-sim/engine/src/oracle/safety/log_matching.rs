@@ -180,8 +180,10 @@ mod tests {
     use rand_chacha::ChaCha8Rng;
 
     use super::*;
-    use crate::oracle::Rule::LogMatching as ID;
-    use crate::oracle::testkit::{Kit, entry, other_entry};
+    use crate::oracle::{
+        Rule::LogMatching as ID,
+        testkit::{Kit, entry, other_entry},
+    };
 
     #[test]
     fn another_entry_at_the_same_place_is_detected() {

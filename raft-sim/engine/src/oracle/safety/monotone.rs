@@ -177,8 +177,10 @@ fn check_applied_is_committed(node: NodeId, view: &NodeView) -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle::Rule::Monotone as ID;
-    use crate::oracle::testkit::{Kit, hard};
+    use crate::oracle::{
+        Rule::Monotone as ID,
+        testkit::{Kit, hard},
+    };
 
     #[test]
     fn a_falling_term_is_detected() {

@@ -8,8 +8,7 @@
 
 use raft_core::{LogIndex, NodeId};
 
-use crate::oracle::Cause;
-use crate::oracle::{About, Check, Details, Op, Rule, broken, ops::Ops};
+use crate::oracle::{About, Cause, Check, Details, Op, Rule, broken, ops::Ops};
 
 /// The `nothing-lost` oracle.
 #[derive(Clone, Debug, Default)]
@@ -186,8 +185,11 @@ impl NothingLost {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle::testkit::{Kit, Outcome};
-    use crate::oracle::{Observation, Rule::NothingLost};
+    use crate::oracle::{
+        Observation,
+        Rule::NothingLost,
+        testkit::{Kit, Outcome},
+    };
 
     fn applied(kit: &mut Kit, op: u64, index: u64) -> Outcome {
         kit.observe(Observation::OpApplied { op, index: LogIndex(index) })

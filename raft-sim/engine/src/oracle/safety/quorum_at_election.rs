@@ -49,8 +49,7 @@ impl QuorumAtElection {
 
 #[cfg(test)]
 mod tests {
-    use crate::oracle::Rule::LeaderHoldsDurableQuorum;
-    use crate::oracle::testkit::Kit;
+    use crate::oracle::{Rule::LeaderHoldsDurableQuorum, testkit::Kit};
 
     #[test]
     fn too_few_votes_are_detected() {

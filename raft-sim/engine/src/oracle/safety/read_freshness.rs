@@ -176,9 +176,12 @@ impl ReadFreshness {
 
 #[cfg(test)]
 mod tests {
-    use crate::oracle::testkit::{ALL, Kit, Outcome};
     use crate::{
-        oracle::{Observation, Rule, Rule::ReadFreshness},
+        oracle::{
+            Observation, Rule,
+            Rule::ReadFreshness,
+            testkit::{ALL, Kit, Outcome},
+        },
         process::{MessageKind, MessageLabel, NodeView, Promises},
         workload::reads::Level,
     };

@@ -2,8 +2,10 @@
 
 use raft_core::NodeId;
 
-use crate::oracle::{Check, Defect, Details, Rule, broken};
-use crate::{evidence::plain, oracle::About};
+use crate::{
+    evidence::plain,
+    oracle::{About, Check, Defect, Details, Rule, broken},
+};
 
 /// The named values of a node that follow from its disk alone.
 type DurableState = [(&'static str, String)];

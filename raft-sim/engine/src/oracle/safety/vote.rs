@@ -240,8 +240,13 @@ mod tests {
     use raft_core::LogPosition;
 
     use super::*;
-    use crate::oracle::testkit::{ALL, Kit, hard};
-    use crate::{oracle::Rule::OneVotePerTerm, process::Promises};
+    use crate::{
+        oracle::{
+            Rule::OneVotePerTerm,
+            testkit::{ALL, Kit, hard},
+        },
+        process::Promises,
+    };
 
     /// Returns a cluster without the `persist-before-send` oracle, for tests that send votes that
     /// were never persisted.

@@ -1,10 +1,9 @@
 //! Handles events from a node's state machine layer (`rsm`): responses to clients, and the events
 //! that the layer's oracles check.
 
-use crate::oracle::About;
 use crate::{
     layer::{Answered, Deed, News, Outcome},
-    oracle::Observation,
+    oracle::{About, Observation},
     world::{World, clients::history::ClientResult, layer::mark_of},
 };
 

@@ -6,9 +6,8 @@
 
 use raft_core::LogIndex;
 
-use crate::evidence::Evidence;
-use crate::evidence::OperationStep;
 use crate::{
+    evidence::{Evidence, OperationStep},
     oracle::{Fact, Observation},
     units::Ns,
     workload::reads::Level,

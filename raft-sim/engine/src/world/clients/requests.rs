@@ -5,9 +5,8 @@
 
 use raft_json::json;
 
-use crate::evidence::OperationStep;
 use crate::{
-    evidence::{Evidence, plain},
+    evidence::{Evidence, OperationStep, plain},
     oracle::Observation,
     process::{Input, MessageKind},
     schedule::MessageId,

@@ -8,9 +8,8 @@
 
 use raft_core::{LogIndex, PeerStatus};
 
-use crate::oracle::About;
 use crate::{
-    oracle::{Fact, Observation, coverage::Point},
+    oracle::{About, Fact, Observation, coverage::Point},
     process::{Entry, Input},
     schedule::{Fault, Operation, strike::Demand},
     world::{

@@ -276,9 +276,8 @@ impl World<'_> {
 
     /// Records that the operator request with id `ticket`, such as a configuration change or a
     /// leadership transfer, has ended on node `n`.
-    pub(crate) fn operation_ended(&mut self, n: usize, ticket: u64, done: bool) {
+    pub(crate) fn operation_ended(&mut self, n: usize, ticket: u64) {
         let host = &mut self.hosts[n];
-
         self.watch.record_ticket(host.id, ticket, false);
 
         if let Some(at) = host.operations.iter().position(|pending| *pending == ticket) {

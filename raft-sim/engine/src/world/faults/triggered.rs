@@ -6,8 +6,8 @@
 
 use raft_core::{EntryKind, Role};
 
-use crate::evidence::Evidence;
 use crate::{
+    evidence::Evidence,
     process::{Answer, Effect, erased::Erased},
     schedule::{
         plan::AxisId,

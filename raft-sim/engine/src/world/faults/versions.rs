@@ -10,10 +10,9 @@
 
 use raft_core::{DisableReason, EntryKind, Options};
 
-use crate::oracle::About;
 use crate::{
     collections::FixedMap,
-    oracle::{Fact, Observation, coverage::Point},
+    oracle::{About, Fact, Observation, coverage::Point},
     process::{Input, MessageLabel},
     schedule::{Operation, strike::Demand},
     units::Ns,

@@ -2,8 +2,8 @@
 
 use raft_core::Incarnation;
 
-use crate::evidence::Evidence;
 use crate::{
+    evidence::Evidence,
     layer::WRAPPER_BYTES_MAX,
     oracle::{Fact, Observation},
     process::{Changed, Start, Stepped},

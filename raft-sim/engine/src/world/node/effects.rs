@@ -8,8 +8,8 @@ use super::{
     host::{ApplyWork, ClientRequest},
     log_bytes::note_snapshot_requested,
 };
-use crate::evidence::Evidence;
 use crate::{
+    evidence::Evidence,
     oracle::{Fact, Observation, RequestKind, coverage::Point},
     process::{Effect, Ending, Entry, erased::Erased},
     world::{Event, World, clients::history::ClientResult, disk::latency, queue::Class},
@@ -55,7 +55,7 @@ impl World<'_> {
             Effect::DiscardSnapshot { stage } => self.discard_stage(n, stage),
             Effect::CompactTo(index) => self.compact(n, index),
             Effect::Admitted { deferred, ticket } => self.on_proposal_admitted(n, deferred, ticket),
-            Effect::OperationEnded { ticket, done } => self.operation_ended(n, ticket, done),
+            Effect::OperationEnded { ticket, .. } => self.operation_ended(n, ticket),
             Effect::Send { to, message } => self.send(n, to, message),
             Effect::Apply { entries, first_ticket, skipped } => {
                 self.enqueue_entries(n, entries, first_ticket, skipped);

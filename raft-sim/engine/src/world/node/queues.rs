@@ -7,11 +7,10 @@
 use bytes::Bytes;
 use raft_core::{Configuration, EntryKind, LogIndex};
 
-use crate::evidence::Evidence;
-use crate::oracle::About;
 use crate::{
+    evidence::Evidence,
     layer::CORRUPT_IMAGE,
-    oracle::{Fact, Observation, Published, coverage::Point},
+    oracle::{About, Fact, Observation, Published, coverage::Point},
     process::{Effect, Entry, EntryId, HardRecord, Input, erased::Erased},
     schedule::{DiskOpId, Exception},
     units::Ns,

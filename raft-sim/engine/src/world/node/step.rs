@@ -3,9 +3,8 @@
 use raft_core::Role;
 
 use super::{host::ClientRequest, timer::Wakeup};
-use crate::evidence::Evidence;
-use crate::evidence::OperationStep;
 use crate::{
+    evidence::{Evidence, OperationStep},
     oracle::{Fact, Observation, coverage::Point},
     process::{Answer, Changed, Input, Stepped, erased::Erased},
     workload::reads::Level,

@@ -11,10 +11,9 @@
 
 use raft_core::{LogIndex, RecoveryPlan};
 
-use crate::evidence::Evidence;
-use crate::oracle::About;
 use crate::{
-    oracle::{Fact, Observation, coverage::Point},
+    evidence::Evidence,
+    oracle::{About, Fact, Observation, coverage::Point},
     process::{Input, Start},
     schedule::strike::Demand,
     units::Ns,

@@ -9,8 +9,8 @@
 
 use raft_core::{HardState, Incarnation, LogIndex, Membership, NodeId, Term};
 
-use crate::evidence::Evidence;
 use crate::{
+    evidence::Evidence,
     oracle::{Fact, Observation, coverage::Point},
     schedule::{Fault, Operation, strike::Demand},
     world::{

@@ -3,8 +3,8 @@
 //! The operator waits until the group is healthy, makes one request, and waits again. When no
 //! request is left, the operator compares each member with a copy restarted from its disk.
 
-use crate::evidence::Evidence;
 use crate::{
+    evidence::Evidence,
     oracle::{Defect, LeaderInTerm, Rule, compare_restart},
     schedule::{Fault, Operation},
     world::{Event, World, event::tie, operator::requests::Request, phases::Stage, queue::Class},

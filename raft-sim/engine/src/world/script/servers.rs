@@ -4,8 +4,8 @@ use raft_cluster::script::{BootChanges, OptionChanges};
 use raft_core::{Entries, LogIndex, NodeId, Term};
 
 use super::{Halt, PlayResult, Player, host_index};
-use crate::evidence::Evidence;
 use crate::{
+    evidence::Evidence,
     oracle::{Fact, Observation},
     process::{Entry, core::entry_of},
     world::Event,

@@ -4,8 +4,8 @@ use raft_core::{LogIndex, NodeId, client::Never, rsm::Applying};
 use raft_runtime::{Comparison, Error};
 
 use super::{Ledger, operation};
-use crate::evidence::{Evidence, OperationStep};
 use crate::{
+    evidence::{Evidence, OperationStep},
     oracle::{About, Defect, Details, coverage::Point},
     units::{Ns, time},
 };

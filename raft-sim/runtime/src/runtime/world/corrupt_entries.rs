@@ -6,10 +6,8 @@
 use raft_core::LogIndex;
 
 use super::{World, damage::Damage, host_of, view::ClusterView};
-use crate::oracle::About;
-use crate::oracle::Details;
 use crate::{
-    oracle::{Phase, coverage::Point, servers},
+    oracle::{About, Details, Phase, coverage::Point, servers},
     runtime::{Application, fs::choices},
     schedule::plan::Plan,
     units::Ns,

@@ -9,11 +9,8 @@ use std::io;
 use raft_core::{Configuration, LogIndex};
 
 use super::{World, servers::Server};
-use crate::oracle::About;
-use crate::oracle::Cause;
-use crate::oracle::Details;
 use crate::{
-    oracle::{Phase, coverage::Point, servers},
+    oracle::{About, Cause, Details, Phase, coverage::Point, servers},
     runtime::{Application, fs::Corruption},
     schedule::{Theme, plan::AxisId},
 };

@@ -3,10 +3,9 @@
 use raft_core::{NodeId, Options};
 
 use super::{Event, World, choose, mistakes::Misconfiguration, partitions::links_of, tasks::Duty};
-use crate::evidence::Evidence;
-use crate::oracle::About;
 use crate::{
-    oracle::Phase,
+    evidence::Evidence,
+    oracle::{About, Phase},
     runtime::{Application, fs::Failure, stream::Link},
     schedule::{
         Fault, Incident, Operation, TimedFault,

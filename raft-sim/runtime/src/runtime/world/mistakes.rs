@@ -8,9 +8,8 @@ use raft_runtime::{
 };
 
 use super::{Event, World, tasks::Duty};
-use crate::oracle::About;
 use crate::{
-    oracle::coverage::Point,
+    oracle::{About, coverage::Point},
     runtime::{Application, ledger::Purpose},
     units::Ns,
 };

@@ -61,8 +61,8 @@ use super::{
     ledger::{Mismatch, SharedLedger},
     stream::Net,
 };
-use crate::evidence::Evidence;
 use crate::{
+    evidence::Evidence,
     fault::fates::Fates,
     oracle::{Checked, Defect, OracleLevel, OracleSetup, Oracles, Phase, Rule},
     outcome::{FatesMet, LinHow, RunOptions, RunOutcome, RunStats},

@@ -11,10 +11,9 @@ use super::{
     settings::oddities,
     tasks::Duty,
 };
-use crate::evidence::Evidence;
-use crate::oracle::About;
 use crate::{
-    oracle::{Phase, servers},
+    evidence::Evidence,
+    oracle::{About, Phase, servers},
     process::core::operate::operation_of,
     runtime::{
         Application,

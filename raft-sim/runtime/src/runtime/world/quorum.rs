@@ -1,8 +1,11 @@
 //! Healing only a majority of the voters at first, which must be enough for progress.
 
 use super::{World, partitions::links_of, servers::Server, tasks::Duty};
-use crate::oracle::About;
-use crate::{oracle::Phase, runtime::Application, units::Ns};
+use crate::{
+    oracle::{About, Phase},
+    runtime::Application,
+    units::Ns,
+};
 
 impl<A: Application> World<'_, A> {
     /// Returns whether the schedule's majority is certain to be a quorum that needs no other server.

@@ -6,9 +6,8 @@
 use raft_runtime::{Error, store::Storage};
 
 use super::{World, choose, tapes::Tape};
-use crate::oracle::Details;
 use crate::{
-    oracle::servers,
+    oracle::{Details, servers},
     runtime::{
         Application,
         fs::{Disk, directory},

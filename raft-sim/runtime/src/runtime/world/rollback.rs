@@ -11,9 +11,8 @@
 use raft_core::{Incarnation, LogIndex, Message, Node, NodeId, Output, Role, driver::Step};
 
 use super::{Event, World, damage::Damage, host_of};
-use crate::oracle::About;
 use crate::{
-    oracle::{Phase, servers},
+    oracle::{About, Phase, servers},
     runtime::{Application, fs::Disk},
     tape::{self, Replica},
     units::Ns,

@@ -21,12 +21,10 @@ use super::{
     settings::Sizes,
     tapes::{GroupTapes, Tape},
 };
-use crate::evidence::Evidence;
-use crate::oracle::About;
-use crate::oracle::Details;
 use crate::{
+    evidence::Evidence,
     fault::fates::Fates,
-    oracle::{Observation, coverage::Point, servers},
+    oracle::{About, Details, Observation, coverage::Point, servers},
     runtime::{
         Application,
         fs::{DATABASE_PREFIX, Disk, directory},

@@ -3,8 +3,8 @@
 use raft_core::Term;
 
 use super::{World, partitions::links_of};
-use crate::evidence::{self, Evidence};
 use crate::{
+    evidence::{self, Evidence},
     oracle::{Defect, Phase, Rule},
     outcome::{RunOptions, Verdict},
     runtime::{sample::Sample, system},

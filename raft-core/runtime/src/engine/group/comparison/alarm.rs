@@ -9,11 +9,10 @@ use bytes::Bytes;
 use raft_core::{ClusterId, Instant, LogIndex, Node, NodeId};
 
 use super::{Context, round::Finished};
-use crate::engine::Decision;
 use crate::{
     NotCompared,
     engine::{
-        Level,
+        Decision, Level,
         group::GroupOutput,
         network::comparison::{ComparisonMessage, Findings, ReplicaId},
     },

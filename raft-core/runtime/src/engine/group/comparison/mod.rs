@@ -36,11 +36,10 @@ pub(super) use self::{
     verification::{RELOADS, ReloadCheck},
 };
 use super::GroupOutput;
-use crate::engine::Decision;
 use crate::{
     Replicated,
     engine::{
-        Level,
+        Decision, Level,
         network::comparison::{Code, ComparisonMessage, Findings, Reload},
     },
     request::command::CommandReply,

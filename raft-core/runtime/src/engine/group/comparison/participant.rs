@@ -6,12 +6,11 @@ use raft_core::{
 };
 
 use super::{Context, ReloadCheck, timeout_ns};
-use crate::engine::Decision;
 use crate::{
     NotCompared, Replicated,
     boundary::{Panic, contain},
     engine::{
-        Queue, Work,
+        Decision, Queue, Work,
         group::{GroupOutput, work::Done},
         network::comparison::{Code, ComparisonMessage, Digest, Outcome, Reload},
     },

@@ -42,12 +42,11 @@ use super::{
     state_checks::{FinalState, FinalStateJob},
     work::{Done, MachineWorker, Task, run_file_task},
 };
-use crate::engine::Decision;
 use crate::{
     Error, Replicated, Result,
     boundary::{self, contain},
     engine::{
-        Observer, Queue, Work,
+        Decision, Observer, Queue, Work,
         loopback::Loopback,
         network::{
             Failure,

@@ -9,14 +9,16 @@ use raft_core::{
 };
 
 use super::Replica;
-use crate::engine::Decision;
 use crate::{
     Replicated,
-    engine::group::{
-        GroupOutput,
-        snapshot_builder::{Ending, Stage},
-        snapshot_policy::Due,
-        work::Task,
+    engine::{
+        Decision,
+        group::{
+            GroupOutput,
+            snapshot_builder::{Ending, Stage},
+            snapshot_policy::Due,
+            work::Task,
+        },
     },
 };
 

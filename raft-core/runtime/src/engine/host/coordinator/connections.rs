@@ -3,11 +3,10 @@
 use raft_core::{Input, Instant, NodeId};
 
 use super::Host;
-use crate::engine::Decision;
 use crate::{
     Error,
     engine::{
-        Access, ConnectionId, Identity,
+        Access, ConnectionId, Decision, Identity,
         host::{
             connections::{
                 handshake_checks::{Admission, may_be},

@@ -5,8 +5,8 @@ use std::mem;
 use raft_core::{Incarnation, Instant, LogIndex, Membership, client::protocol::Book};
 
 use super::Host;
-use crate::engine::Decision;
 use crate::engine::{
+    Decision,
     host::{
         Finding,
         lifecycle::{host_record::RepairRecord, join_check::JoinCheck},

@@ -10,10 +10,9 @@ use raft_core::{
 };
 
 use super::{Host, Phase};
-use crate::engine::Decision;
 use crate::{
     engine::{
-        Access, ConnectionId,
+        Access, ConnectionId, Decision,
         group::Caller,
         host::{
             connections::access_control,

@@ -42,12 +42,10 @@ use super::{
     saves::Save,
     services::Resources,
 };
-use crate::engine::Decided;
-use crate::engine::Decision;
 use crate::{
     Error, Result,
     engine::{
-        Action, Completion, Metric,
+        Action, Completion, Decided, Decision, Metric,
         group::Conflict,
         network::{Network, frame::Greeting},
     },

@@ -9,10 +9,10 @@ use raft_core::{
 };
 
 use super::Host;
-use crate::engine::Decision;
 use crate::{
     Error, Result,
     engine::{
+        Decision,
         host::{
             lifecycle::{
                 bootstrap::{PendingBootstrap, Step},

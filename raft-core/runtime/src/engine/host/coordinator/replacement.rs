@@ -5,9 +5,8 @@ use std::sync::Arc;
 use raft_core::{Instant, NodeId};
 
 use super::{Host, Phase};
-use crate::engine::Decision;
-use crate::engine::decision::describe;
-use crate::engine::host::lifecycle::host_record::HostRecord;
+use crate::engine::{Decision, decision::describe};
+
 use crate::{
     Error, Result,
     engine::{

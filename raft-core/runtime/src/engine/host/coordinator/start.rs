@@ -10,13 +10,11 @@ use raft_core::{
 use rand::{Rng, RngExt};
 
 use super::{Host, Phase};
-use crate::engine::Decision;
-use crate::engine::host::outbox::Outbox;
 use crate::{
     Error, Replicated, Result,
     boundary::contain,
     engine::{
-        ServerSettings, Settings, Start,
+        Decision, ServerSettings, Settings, Start,
         group::{Group, Replica, Requester, capture_initial, check_loaded},
         host::{
             connections::{
@@ -31,6 +29,7 @@ use crate::{
                 removals::Removals, second_cluster,
             },
             monitoring::metrics::Meters,
+            outbox::Outbox,
             repair::{
                 corrupt_entries::EntryRepair,
                 damaged_server::{Repair, blank_disk},

@@ -16,11 +16,10 @@ use super::{
     member::Member,
     table::{TRANSFERS_MAX, Table},
 };
-use crate::engine::Decision;
 use crate::{
     Result,
     engine::{
-        ConnectionId,
+        ConnectionId, Decision,
         catalogue::Batch,
         group::Caller,
         host::{

@@ -17,8 +17,7 @@ use raft_core::{
 use rand::RngExt;
 
 use super::{Io, member::Member};
-use crate::engine::Decision;
-use crate::engine::network::routed::GroupSignal;
+use crate::engine::{Decision, network::routed::GroupSignal};
 
 /// The time without activity before a leader offers to go idle, and between its offers.
 const QUIET_HEARTBEATS: u64 = 2;

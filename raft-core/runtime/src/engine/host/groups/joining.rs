@@ -9,8 +9,8 @@ use super::{
     member::Member,
     registrar::{Mode, Registrar},
 };
-use crate::engine::Decision;
 use crate::engine::{
+    Decision,
     catalogue::Change,
     host::lifecycle::role_assignment::{Claim, Probe, prepare_seat},
     network::{frame::Seat, routed::GroupSignal},

@@ -15,12 +15,11 @@ use super::{
     removal::removed_host,
     table::Table,
 };
-use crate::engine::Decision;
 use crate::{
     Error, GroupConfig, Result,
     boundary::contain,
     engine::{
-        Queue,
+        Decision, Queue,
         catalogue::Change,
         client::ReplicaNews,
         group::{Conflict, FinalStateJob, Group},

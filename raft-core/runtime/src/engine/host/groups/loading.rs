@@ -17,11 +17,10 @@ use super::{
     rows::given_up,
     table::Table,
 };
-use crate::engine::Decision;
 use crate::{
     Result,
     boundary::contain,
-    engine::{Queue, host::repair::damaged_server::blank_disk},
+    engine::{Decision, Queue, host::repair::damaged_server::blank_disk},
     error::loading_panicked,
     store::BlankState,
 };

@@ -9,11 +9,10 @@ use super::{
     Io, crowding::Pace, dormant::SeedResult, entrance::Entrance, idle::Idling,
     learners::KnownLearners, record::Record, restore::Restaging,
 };
-use crate::engine::Decision;
 use crate::{
     GroupConfig, Result,
     engine::{
-        Level,
+        Decision, Level,
         client::ReplicaNews,
         group::Group,
         host::{

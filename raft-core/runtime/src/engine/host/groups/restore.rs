@@ -8,11 +8,10 @@ use std::collections::BTreeSet;
 use raft_core::{ClusterId, GroupId, LogPosition};
 
 use super::{Io, dormant::SeedResult, log::Done, member::Member};
-use crate::engine::Decision;
 use crate::{
     Error,
     engine::{
-        Queue,
+        Decision, Queue,
         catalogue::{Change, Row},
     },
     store::{Archive, Seed},

@@ -13,10 +13,10 @@ use super::{
     registrar::{Mode, News},
     table::Table,
 };
-use crate::engine::Decision;
 use crate::{
     Error, Result,
     engine::{
+        Decision,
         catalogue::{Change, Holder, Row},
         network::frame::Seat,
     },

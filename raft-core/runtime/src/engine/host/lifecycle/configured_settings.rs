@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use raft_core::{ConfigAction, ConfigChange, Instant, Node, NodeId, Role, Settings, Term};
 
-use crate::engine::Decision;
 use crate::engine::{
-    ServerSettings,
+    Decision, ServerSettings,
     group::Group,
     host::{connections::peers::Peers, outbox::Outbox},
     network::frame::{ConfiguredTimeouts, Timeouts},

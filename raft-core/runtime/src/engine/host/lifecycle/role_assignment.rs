@@ -10,8 +10,7 @@ use raft_core::{
     Node, NodeId, Role,
 };
 
-use crate::engine::SeatStep;
-use crate::engine::{group::Group, network::frame::Seat};
+use crate::engine::{SeatStep, group::Group, network::frame::Seat};
 
 /// The request of a replica for a role.
 #[derive(Clone, Copy)]

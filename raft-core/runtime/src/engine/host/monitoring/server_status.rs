@@ -3,10 +3,10 @@
 use raft_core::{Instant, Role};
 
 use super::replica_health::{health_of, status_of};
-use crate::engine::decision::REPAIR_ADVICE;
 use crate::{
     Health, NodeStatus,
     engine::{
+        decision::REPAIR_ADVICE,
         host::{
             connections::clients::Clients,
             groups::NamedGroups,

@@ -7,8 +7,8 @@ use raft_core::{
     ChangeError, ConfigAction, ConfigChange, Incarnation, Instant, LogIndex, Node, NodeId, Role,
 };
 
-use crate::engine::Decision;
 use crate::engine::{
+    Decision,
     group::Group,
     host::{
         connections::peers::Peers,

@@ -18,12 +18,11 @@ use raft_core::{ClusterId, GroupId, HardState, Incarnation, Instant, LogIndex, N
 use rand::{Rng, RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use crate::engine::Decision;
-use crate::engine::decision::describe;
 use crate::{
     Error, Result,
     engine::{
-        ServerSettings, Start, Work,
+        Decision, ServerSettings, Start, Work,
+        decision::describe,
         group::Recipe,
         host::{
             connections::addresses::Addresses,

@@ -10,9 +10,11 @@ use super::{
     layout::{Layout, Pool},
     operator_call::OperatorCall,
 };
-use crate::oracle::About;
-use crate::oracle::InGroup;
-use crate::{fault::fates::Fates, runtime::Application};
+use crate::{
+    fault::fates::Fates,
+    oracle::{About, InGroup},
+    runtime::Application,
+};
 
 /// The exclusive limit on the time for which a replica is kept closed, in rounds of an election.
 const CLOSED_ROUNDS_MAX: u64 = 40;

@@ -18,10 +18,8 @@ use super::{
     Group, GroupView,
     changes::{Deletion, Stage},
 };
-use crate::oracle::About;
-use crate::oracle::InGroup;
 use crate::{
-    oracle::{Phase, groups},
+    oracle::{About, InGroup, Phase, groups},
     runtime::{
         Application,
         fs::{DATABASE_PREFIX, directory},

@@ -4,9 +4,10 @@
 use raft_core::{ClusterId, Incarnation, Node, NodeId};
 
 use super::{super::World, RunningReplica};
-use crate::oracle::About;
-use crate::oracle::InGroup;
-use crate::{oracle::groups, runtime::Application};
+use crate::{
+    oracle::{About, InGroup, groups},
+    runtime::Application,
+};
 
 /// The replica that a host has stored.
 #[derive(Clone, Copy)]

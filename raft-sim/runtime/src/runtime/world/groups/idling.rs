@@ -3,10 +3,8 @@
 use raft_core::{LogPosition, Node, Role};
 
 use super::{super::World, GroupView, RunningReplica, changes::Stage};
-use crate::oracle::About;
-use crate::oracle::InGroup;
 use crate::{
-    oracle::{Checked, groups},
+    oracle::{About, Checked, InGroup, groups},
     runtime::Application,
     units::Ns,
 };

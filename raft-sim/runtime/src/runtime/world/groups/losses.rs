@@ -7,9 +7,11 @@ use super::{
     CHOOSE_CHANGE, Group, GroupView, Groups,
     changes::{Deletion, Stage},
 };
-use crate::oracle::About;
-use crate::oracle::InGroup;
-use crate::{runtime::Application, units::Ns};
+use crate::{
+    oracle::{About, InGroup},
+    runtime::Application,
+    units::Ns,
+};
 
 impl Groups {
     /// Records that `host` has lost the data of all its replicas.

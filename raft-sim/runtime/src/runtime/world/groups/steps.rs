@@ -10,12 +10,9 @@ use super::{
     super::{World, host_of, oracles, rollback::Suspect, tapes::Tape},
     Group, Groups,
 };
-use crate::oracle::About;
-use crate::oracle::Details;
-use crate::oracle::InGroup;
 use crate::{
     evidence::Evidence,
-    oracle::{Observation, Oracles, coverage::Point, servers},
+    oracle::{About, Details, InGroup, Observation, Oracles, coverage::Point, servers},
     runtime::Application,
     tape::{Replica, Reporter},
     world::observe::Watch,

@@ -13,10 +13,8 @@ use super::{
     super::{World, partitions::links_of},
     CHOOSE_TRIAL, Duty, GROUPS, Groups,
 };
-use crate::oracle::About;
-use crate::oracle::InGroup;
 use crate::{
-    oracle::{Phase, groups::Awakening},
+    oracle::{About, InGroup, Phase, groups::Awakening},
     runtime::Application,
     units::Ns,
 };

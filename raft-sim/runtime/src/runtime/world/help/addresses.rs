@@ -3,8 +3,10 @@
 use raft_runtime::engine::Start;
 
 use super::super::{World, servers::Server, tasks::Duty};
-use crate::oracle::About;
-use crate::{oracle::coverage::Point, runtime::Application};
+use crate::{
+    oracle::{About, coverage::Point},
+    runtime::Application,
+};
 
 /// The time for which the calls of a process must fail before the operator looks at its addresses, in
 /// rounds of an election.

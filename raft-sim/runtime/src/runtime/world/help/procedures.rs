@@ -6,9 +6,8 @@ use raft_core::{ConfigAction, ConfigChange, ConfigExpect, Configuration, LogInde
 use raft_runtime::{Admin, Limits, engine::Start, store::StoreError};
 
 use super::super::{Event, World, servers::Server, tasks::Duty, view::ClusterView};
-use crate::oracle::About;
 use crate::{
-    oracle::{Phase, coverage::Point, servers},
+    oracle::{About, Phase, coverage::Point, servers},
     runtime::{Application, ledger::SharedLedger},
     schedule::Operation,
 };

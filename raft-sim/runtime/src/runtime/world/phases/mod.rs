@@ -21,8 +21,8 @@ use raft_core::LogIndex;
 
 pub(super) use self::state::Phases;
 use super::{Event, World, servers::Server, tasks::Duty};
-use crate::evidence::Evidence;
 use crate::{
+    evidence::Evidence,
     oracle::{Observation, Phase},
     runtime::Application,
 };

@@ -19,11 +19,10 @@ use super::{
     Io, joining::Joining, member::Member, registrar::Mode, restore::Restaging, rounds::Rounds,
     types::Verdicts,
 };
-use crate::engine::Decision;
 use crate::{
     Error, GroupConfig, Result,
     engine::{
-        Start,
+        Decision, Start,
         catalogue::{Phase, Row},
         host::lifecycle::restored_position::start_position,
         network::{

@@ -28,9 +28,9 @@ use raft_core::{
 };
 
 use self::supplier::{Request, Supplier};
-use crate::engine::Decision;
 use crate::{
     engine::{
+        Decision,
         host::{
             connections::peers::Lane, disk::DiskDone, outbox::Outbox, replica::HostedReplica,
             services::Services,

@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 
 use raft_json::Value;
-use serde::Deserialize;
 
 pub use crate::units::time;
 use crate::{
-    explain::evidence::{Obstacle, plain},
+    evidence::{Obstacle, plain},
     schedule::{
         Fault, Incident,
         plan::AxisId,
@@ -90,7 +89,7 @@ pub fn times(count: usize) -> String {
 /// Formats a range of log indexes, for example `entry 3` or `entries 3 to 7`.
 #[must_use]
 pub fn entries(first: u64, last: u64) -> String {
-    crate::explain::evidence::messages::range(first, last)
+    crate::evidence::messages::range(first, last)
 }
 
 /// Describes a message, given its kind as named in traces and its range of log indexes.
@@ -208,7 +207,7 @@ fn describe_fault(fault: &Fault) -> String {
         Fault::Chunks { bytes, .. } => format!("snapshots are sent in chunks of {bytes} bytes"),
         Fault::Strict { .. } => "strict checks are enabled for this run".to_owned(),
         Fault::Incident { node, what, .. } => describe_incident(*node, *what),
-        other => format!("a fault that this version does not support: {}", raft_json::json!(other)),
+        Fault::Unknown(value) => format!("a fault that this version does not support: {value}"),
     }
 }
 
@@ -305,7 +304,6 @@ fn describe_trigger(node: &str, moment: Moment, strike: Strike) -> String {
         Moment::FileCreated => "creates a file",
         Moment::DiskRead => "reads entries from its disk",
         Moment::Booted => "boots from its disk",
-        _ => "takes a certain step",
     };
     let outcome = match strike {
         Strike::Kill => "it is killed",
@@ -341,6 +339,7 @@ fn describe_override(oddity: &Oddity) -> String {
         }
         Oddity::FailsInstalls => "each snapshot installation fails on the first attempt".to_owned(),
 
+        Oddity::Tuned(_) => "it overrides some node options".to_owned(),
         Oddity::KeepsIncarnation => {
             "if it loses its disk, it restarts with an empty disk under its old incarnation"
                 .to_owned()
@@ -350,7 +349,6 @@ fn describe_override(oddity: &Oddity) -> String {
              cluster"
                 .to_owned()
         }
-        _ => "it overrides some node options".to_owned(),
     }
 }
 
