@@ -9,7 +9,7 @@
 //!
 //! Neither the node nor the journal knows of an export, so a restart removes it as garbage.
 
-use alloc::{format, string::ToString, vec::Vec};
+use alloc::{string::ToString, vec::Vec};
 use core::mem::take;
 
 use super::{FileTask, MachineTask, Server, SnapshotFailure, Todo, metrics::increment};

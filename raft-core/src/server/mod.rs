@@ -20,14 +20,6 @@ mod requests;
 mod start;
 mod work;
 
-use alloc::{
-    boxed::Box,
-    collections::{BTreeMap, VecDeque},
-    format,
-    string::{String, ToString},
-    vec::Vec,
-};
-
 use crate::{
     Accepted, Capacity, Incarnation, Input, Instant, Lifecycle, LogIndex, Node, NodeId, Output,
     Rejected, Role, SendSnapshot, SnapshotId, SnapshotMeta, SnapshotTaken, TransferRequest,
@@ -41,6 +33,12 @@ use crate::{
     wire,
 };
 use addresses::OwnAddresses;
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, VecDeque},
+    string::{String, ToString},
+    vec::Vec,
+};
 use bootstrap::PendingBootstrap;
 #[doc(hidden)]
 pub use database::{UNDO_FILE, resume_database};

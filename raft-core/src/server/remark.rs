@@ -32,6 +32,8 @@ pub enum Remark {
     ExportCorrupt(SnapshotFile),
     /// The newest snapshot is corrupt, and is replaced.
     SnapshotCorrupt(SnapshotFile),
+    /// A snapshot is missing or corrupt, and the server starts without it.
+    SnapshotSkipped(SnapshotFile),
     /// The state machine applies no more commands.
     MachineStopped(Box<Stop>),
     /// The state machine cannot be serialized.
@@ -77,6 +79,9 @@ impl fmt::Display for Remark {
                 f,
                 "snapshot file {file} is unreadable or corrupt; taking a new snapshot. Check the disk"
             ),
+            Self::SnapshotSkipped(file) => {
+                write!(f, "snapshot file {file} is missing or corrupt; starting without it")
+            }
             Self::MachineStopped(why) => write!(f, "the state machine has stopped: {why}"),
             Self::Unwritable(why) => {
                 write!(f, "cannot serialize the state machine for a snapshot: {why}")

@@ -1,9 +1,9 @@
 //! The start of a server from its journal and data directory.
 
-use alloc::{boxed::Box, collections::VecDeque, format, string::String, vec::Vec};
+use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 
 use super::{
-    Counters, Downloads, Duplicates, Folder, NOTE_FILE, OwnAddresses, Server,
+    Counters, Downloads, Duplicates, Folder, NOTE_FILE, OwnAddresses, Remark, Server,
     database::{self, DiskState},
     operate,
     pieces::FilePieces,
@@ -130,8 +130,8 @@ impl<M: Format, C: Clone> Server<M, C> {
             emits_messages: false,
             retires_by: None,
         };
-        for line in warnings {
-            server.log(line);
+        for warning in warnings {
+            server.log(warning);
         }
         server.update_hello();
         server.is_hello_stale = true; // The first greeting has not been emitted yet.
@@ -146,7 +146,7 @@ struct Prepared {
     snapshot_file: Option<SnapshotFile>,
     boot: Boot,
     transfers: Transfers,
-    warnings: Vec<String>,
+    warnings: Vec<Remark>,
 }
 
 /// Chooses the state to start from, and begins a new boot.
@@ -192,13 +192,13 @@ fn scan_directory<F: Folder>(
 }
 
 /// Returns the contents of the database, and the snapshot file to load if they do not suffice.
-/// Corrupt snapshots are skipped, each with a log line in `warnings`.
+/// Corrupt snapshots are skipped, each with a remark in `warnings`.
 fn choose_state<F: Folder>(
     mut on_disk: Option<&mut dyn DiskState>,
     journal: &mut Journal,
     predecessors: &[Incarnation],
     directory: &mut F,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<Remark>,
 ) -> Result<(Contents, Option<SnapshotFile>), F::Error> {
     loop {
         let contents = database::resume(on_disk.as_deref_mut(), journal, predecessors, directory)?;
@@ -216,7 +216,7 @@ fn choose_state<F: Folder>(
         }
 
         journal.snapshot_is_damaged()?;
-        warnings.push(format!("snapshot file {file} is missing or corrupt; starting without it"));
+        warnings.push(Remark::SnapshotSkipped(file));
     }
 }
 

@@ -10,11 +10,6 @@ use std::{
     path::PathBuf,
 };
 
-use raft_core::{
-    Envelope, Input, LogIndex, Message, NodeId, Output,
-    driver::{NodeState, Step, recording::Checkpoint},
-};
-
 use super::{
     Imported,
     files::{NodeRecording, find},
@@ -34,6 +29,10 @@ use crate::{
     tape::{Disk, Reporter, unknown},
     units::Ns,
     world::observe::Watch,
+};
+use raft_core::{
+    Envelope, Input, LogIndex, Message, NodeId, Output,
+    driver::{NodeState, Step, recording::Checkpoint},
 };
 
 /// The number that represents a fault in digests.

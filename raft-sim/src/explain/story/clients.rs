@@ -100,7 +100,12 @@ impl<'a> Clients<'a> {
 
     /// Returns the key on which `op` works, if the evidence states it.
     pub(super) fn key(&self, op: u64) -> Option<u64> {
-        Some(self.calls.get(&op)?.call.key().into())
+        let (Call::Get { key }
+        | Call::Put { key, .. }
+        | Call::Delete { key }
+        | Call::Cas { key, .. }
+        | Call::Append { key, .. }) = self.calls.get(&op)?.call;
+        Some(key.into())
     }
 
     /// Records the call that `op` makes.

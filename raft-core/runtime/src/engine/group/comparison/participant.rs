@@ -1,10 +1,5 @@
 //! How a replica computes its own digest for the leader.
 
-use raft_core::{
-    Instant, Lifecycle, LogIndex, NodeId,
-    rsm::{ComparisonId, DigestFailure, FinishedDigest, Format, HostFailure, PendingDigest},
-};
-
 use super::{Context, ReloadCheck, timeout_ns};
 use crate::{
     NotCompared, Replicated,
@@ -14,6 +9,10 @@ use crate::{
         group::{GroupOutput, work::Done},
         network::comparison::{Code, ComparisonMessage, Digest, Outcome, Reload},
     },
+};
+use raft_core::{
+    Instant, Lifecycle, LogIndex, NodeId,
+    rsm::{ComparisonId, DigestFailure, FinishedDigest, Format, HostFailure, PendingDigest},
 };
 
 /// The maximum length of a state machine's error message in a response, in characters.

@@ -2,12 +2,6 @@
 
 use std::ops::ControlFlow;
 
-use raft_core::{
-    Input, Instant,
-    rsm::{Event, Format, Job},
-    server::{Fact, MachineTask},
-};
-
 use super::Replica;
 use crate::{
     Replicated,
@@ -20,6 +14,11 @@ use crate::{
             work::Task,
         },
     },
+};
+use raft_core::{
+    Input, Instant,
+    rsm::{Event, Format, Job},
+    server::{Fact, MachineTask},
 };
 
 impl<F: Format + Replicated + Send> Replica<F> {

@@ -2,12 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use raft_core::{
-    Bootstrap, Instant, Membership, NodeId,
-    client::protocol::{Book, Hello},
-    rsm::Adoption,
-};
-
 use super::Host;
 use crate::{
     Error, Result,
@@ -29,6 +23,11 @@ use crate::{
     },
     request::command::CommandReply,
     util::earliest,
+};
+use raft_core::{
+    Bootstrap, Instant, Membership, NodeId,
+    client::protocol::{Book, Hello},
+    rsm::Adoption,
 };
 
 impl Host {

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use raft_core::{Instant, NodeId};
 
 use super::{Host, Phase};
-use crate::engine::{Decision, decision::describe};
-
 use crate::{
     Error, Result,
     engine::{
+        Decision,
+        decision::describe,
         group::Group,
         host::{
             lifecycle::host_record::HostRecord, repair::damaged_server::Notice, services::Resources,
