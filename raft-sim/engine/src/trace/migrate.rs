@@ -217,6 +217,11 @@ fn fact_of_note(text: &str, n: u64) -> Option<Evidence> {
             group: group.trim_end_matches(':').to_owned(),
             fact: Box::new(fact_of_note(&rest(3), n)?),
         },
+        ["log:", ..] => {
+            let mut about = subject(text);
+            about.topics.insert(evidence::Topic::Lifecycle);
+            Evidence::Remark { text: rest(1), about }
+        }
         ["operation" | "compact" | "State", ..] | [_, "ends;", "goal", ..] => return None,
         _ => Evidence::Remark { text: plain::text(text), about: subject(text) },
     })

@@ -22,7 +22,7 @@ use raft_core::{
         protocol::{Book, Frame, FrameOf},
     },
     driver::{Batch, SnapshotFile, StoredSnapshot},
-    rsm::{Adoption, ComparisonId, Event, Format, MachineHalf, Reader, Stop, Write},
+    rsm::{Adoption, ComparisonId, Event, Format, MachineHalf, Reader, Write},
     server::{Fact, Figure, Halted, Server, Todo, Who},
 };
 use slab::Slab;
