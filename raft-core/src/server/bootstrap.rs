@@ -1,15 +1,16 @@
 //! Automatic bootstrap of a group once all its initial nodes have exchanged their disk
 //! incarnations.
 
-use super::{Halted, Server};
-use crate::{
-    Bootstrap, BootstrapError, Configuration, Incarnation, Instant, NodeId, Term, Unfit,
-    rsm::Format,
-};
 use alloc::{
     collections::BTreeMap,
     string::{String, ToString},
     vec::Vec,
+};
+
+use super::{Halted, Server};
+use crate::{
+    Bootstrap, BootstrapError, Configuration, Incarnation, Instant, NodeId, Term, Unfit,
+    rsm::Format,
 };
 
 /// The interval between log messages about the nodes that a bootstrap is still waiting for, in

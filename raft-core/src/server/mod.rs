@@ -20,6 +20,24 @@ mod requests;
 mod start;
 mod work;
 
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, VecDeque},
+    string::{String, ToString},
+    vec::Vec,
+};
+
+use addresses::OwnAddresses;
+use bootstrap::PendingBootstrap;
+#[doc(hidden)]
+pub use database::{UNDO_FILE, resume_database};
+use downloads::Downloads;
+use duplicates::Duplicates;
+use exports::Exports;
+use metrics::{Counters, increment};
+pub use remark::Remark;
+pub use work::{Fact, Figure, FileTask, Folder, Halted, MachineTask, Todo, Who};
+
 use crate::{
     Accepted, Capacity, Incarnation, Input, Instant, Lifecycle, LogIndex, Node, NodeId, Output,
     Rejected, Role, SendSnapshot, SnapshotId, SnapshotMeta, SnapshotTaken, TransferRequest,
@@ -32,22 +50,6 @@ use crate::{
     rsm::{DatabaseEvent, Event, Format, ProtocolHalf, Work},
     wire,
 };
-use addresses::OwnAddresses;
-use alloc::{
-    boxed::Box,
-    collections::{BTreeMap, VecDeque},
-    string::{String, ToString},
-    vec::Vec,
-};
-use bootstrap::PendingBootstrap;
-#[doc(hidden)]
-pub use database::{UNDO_FILE, resume_database};
-use downloads::Downloads;
-use duplicates::Duplicates;
-use exports::Exports;
-use metrics::{Counters, increment};
-pub use remark::Remark;
-pub use work::{Fact, Figure, FileTask, Folder, Halted, MachineTask, Todo, Who};
 
 /// The file with the newest [`FileWork::Note`](crate::driver::FileWork::Note).
 pub const NOTE_FILE: &str = "incoming";

@@ -2,6 +2,7 @@
 
 use std::{ffi::OsString, fs, sync::LazyLock};
 
+use raft_json::json;
 use raft_sim::{
     oracle::Rule,
     outcome::{Line, RunOptions, Verdict},
@@ -9,8 +10,6 @@ use raft_sim::{
     story::{self, Detail, Failure, cluster::Cluster},
     trace::record::Trace,
 };
-
-use raft_json::json;
 
 use crate::{
     cli_run::{count_at, run},

@@ -7,7 +7,6 @@ pub(crate) mod pictures;
 
 use std::{collections::BTreeMap, fs};
 
-use crate::{cli_run::run, outages, python};
 use raft_json::{Value, json};
 use raft_sim::{
     naive::Bug,
@@ -19,6 +18,8 @@ use raft_sim::{
     trace::{document::read_schedule, record::Trace},
     workload::reads::Level,
 };
+
+use crate::{cli_run::run, outages, python};
 
 fn traced(system: &System, profile: &str, seed: u64) -> (Trace, Verdict) {
     let schedule = swarm::schedule(swarm::plan(profile, seed).unwrap(), seed, system.name);

@@ -6,14 +6,15 @@
 
 use std::{collections::VecDeque, fmt, sync::Arc};
 
-use super::{FailureKind, Level};
-use crate::{Error, store::StoreError};
 use raft_core::{
     ChangeError, ConfigAction, LogIndex, NodeId,
     client::SessionEnd,
     rsm::{FormatError, SessionId, Stop},
     server::Remark,
 };
+
+use super::{FailureKind, Level};
+use crate::{Error, store::StoreError};
 
 /// The options of an operator while a damaged server waits.
 pub(super) const REPAIR_ADVICE: &str = "The repair starts by itself once the other members have a quorum, \

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use super::{Start, network::frame::LinkLimits};
-use crate::{request::web::WebFilter, util::nanos};
 use raft_core::{
     GroupId, Instant, Node, NodeId, Options,
     chunk::SnapshotDigest,
     client::protocol::Book,
     driver::{MemoryLog, Step},
 };
+
+use super::{Start, network::frame::LinkLimits};
+use crate::{request::web::WebFilter, util::nanos};
 
 const MILLISECOND_NS: u64 = 1_000_000;
 

@@ -8,6 +8,12 @@ use std::{
     time::Duration,
 };
 
+use raft_core::{Instant, NodeId};
+use tokio::{
+    task::{coop::unconstrained, yield_now},
+    time::{self, Sleep},
+};
+
 use super::{
     acceptor::Acceptor, clock::Clock, facade::Facade, network::Network, supervision::Supervision,
     unready::UnreadyLog, workers::Workers,
@@ -16,11 +22,6 @@ use crate::{
     engine::{Action, Engine, Event, Level, Work},
     log,
     request::blocking::Runner,
-};
-use raft_core::{Instant, NodeId};
-use tokio::{
-    task::{coop::unconstrained, yield_now},
-    time::{self, Sleep},
 };
 
 /// The interval at which metrics are published. It is also the longest sleep, because tokio's

@@ -4,12 +4,13 @@
 
 use std::collections::BTreeMap;
 
-use super::{Field, Meaning, Mode};
-use crate::process::NodeView;
 use raft_core::{
     HardState, Lifecycle, Membership, NoLease, NodeId, Options, ProgressState, Role, Stall,
     driver::NodeState,
 };
+
+use super::{Field, Meaning, Mode};
+use crate::process::NodeView;
 
 /// The parts of a node's state.
 #[derive(Debug, Default)]

@@ -1,14 +1,15 @@
 //! One process's view of a disk.
 
+use std::{
+    io::{self, ErrorKind},
+    sync::MutexGuard,
+};
+
 use super::{
     Disk, Failure, Inode, State,
     file::{File, SECTOR},
 };
 use crate::evidence::plain;
-use std::{
-    io::{self, ErrorKind},
-    sync::MutexGuard,
-};
 
 /// The maximum size of a file, so that a wild offset is an error instead of a huge allocation.
 const FILE_BYTES_MAX: u64 = 1 << 30;

@@ -45,6 +45,7 @@ mod topics;
 
 pub use observation::{Observation, Phase, Published};
 pub use panel::{OracleSetup, Oracles};
+use raft_core::NodeId;
 pub use rule::Rule;
 
 pub(crate) use self::{
@@ -66,9 +67,6 @@ pub use crate::subject::{About, Cause, Details, Op, Subject};
 #[cfg(feature = "runtime")]
 #[doc(hidden)]
 pub use crate::subject::{InGroup, Part};
-
-use raft_core::NodeId;
-
 use crate::units::Ns;
 
 /// The set of invariant checks (oracles) that a run performs. A benchmark compares the cost of

@@ -2,12 +2,13 @@
 
 use core::fmt::Debug;
 
-use super::{About, Checked, Defect, Details};
-use crate::evidence::Topic;
 use raft_core::{
     Input, LogIndex, Node, NodeId, Role, Term,
     driver::{NodeState, SnapshotFile},
 };
+
+use super::{About, Checked, Defect, Details};
+use crate::evidence::Topic;
 
 /// The number of files that a data directory may have in addition to one for each entry in its log.
 const FILES_MAX: u64 = 16;

@@ -10,6 +10,11 @@ use std::{
     path::PathBuf,
 };
 
+use raft_core::{
+    Envelope, Input, LogIndex, Message, NodeId, Output,
+    driver::{NodeState, Step, recording::Checkpoint},
+};
+
 use super::{
     Imported,
     files::{NodeRecording, find},
@@ -29,10 +34,6 @@ use crate::{
     tape::{Disk, Reporter, unknown},
     units::Ns,
     world::observe::Watch,
-};
-use raft_core::{
-    Envelope, Input, LogIndex, Message, NodeId, Output,
-    driver::{NodeState, Step, recording::Checkpoint},
 };
 
 /// The number that represents a fault in digests.

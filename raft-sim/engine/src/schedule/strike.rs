@@ -5,11 +5,12 @@
 //! disk. Faults at random times rarely produce one, so triggered faults fire in the very step in
 //! which the chosen event occurs.
 
-use crate::oracle::coverage::Point;
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{IntoDeserializer, value},
 };
+
+use crate::oracle::coverage::Point;
 
 /// A protocol event on a node that can trigger a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

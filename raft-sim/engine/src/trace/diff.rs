@@ -6,7 +6,6 @@
 use core::fmt;
 
 use raft_json::Value;
-
 use serde::{Deserialize, Serialize};
 
 use crate::{evidence, outcome::Line, trace::record::Trace};

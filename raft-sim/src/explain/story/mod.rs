@@ -69,9 +69,6 @@ mod unfinished;
 
 use std::collections::BTreeMap;
 
-use raft_json::Value;
-pub use raft_sim_engine::explain::{rules, words};
-
 pub use account::{Account, Sentence};
 use actions::{Action, Kind, Narrator};
 pub(crate) use circumstance::Circumstance;
@@ -81,6 +78,8 @@ pub(crate) use compose::Explanation;
 use compose::compose;
 pub use failure::Failure;
 pub(crate) use failure::{Cause, Signature};
+use raft_json::Value;
+pub use raft_sim_engine::explain::{rules, words};
 use sentences::{add, sentence};
 
 use crate::{

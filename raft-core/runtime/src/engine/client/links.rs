@@ -8,6 +8,14 @@ use std::{
     mem,
 };
 
+use raft_core::{
+    ClusterId, Instant, LogIndex, NodeId, Term,
+    client::{
+        Peers, Tag,
+        protocol::{Book, Hello, Stranger},
+    },
+};
+
 use super::search::Search;
 use crate::{
     Error,
@@ -25,13 +33,6 @@ use crate::{
     request::{
         call::{Reply, complete},
         status::Probed,
-    },
-};
-use raft_core::{
-    ClusterId, Instant, LogIndex, NodeId, Term,
-    client::{
-        Peers, Tag,
-        protocol::{Book, Hello, Stranger},
     },
 };
 

@@ -3,6 +3,15 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+use raft_core::{
+    LogIndex, LogPosition, SnapshotMeta,
+    client::protocol::{Book, Operated},
+    driver::{FileReport, FileWork, SnapshotFile},
+    rsm::{ComparisonId, DatabaseError, EventQueue, Format, HostFailure, Job, MachineHalf, Report},
+    server::{Fact, FileTask, MachineTask},
+};
+
 use super::{
     Requester,
     comparison::{Digested, ReloadCheck},
@@ -17,14 +26,6 @@ use crate::{
     error::loading_panicked,
     schema::Schema,
     store::{Lifetime, Snapshots},
-};
-use bytes::Bytes;
-use raft_core::{
-    LogIndex, LogPosition, SnapshotMeta,
-    client::protocol::{Book, Operated},
-    driver::{FileReport, FileWork, SnapshotFile},
-    rsm::{ComparisonId, DatabaseError, EventQueue, Format, HostFailure, Job, MachineHalf, Report},
-    server::{Fact, FileTask, MachineTask},
 };
 
 /// The number of commands that a new leader reports again, from its time as a follower.

@@ -2,6 +2,14 @@
 
 use std::{any::Any, mem, sync::Arc};
 
+use bytes::{Bytes, BytesMut};
+use raft_core::{
+    Bootstrap, BootstrapError, GroupId, Incarnation, Input, Instant, LogIndex, LogPosition, Node,
+    NodeId, Role, TransferRequest,
+    client::protocol::Book,
+    driver::{Batch, SnapshotFile},
+};
+
 use super::{
     connections::peers::{Lane, Peers},
     disk::Disk,
@@ -24,13 +32,6 @@ use crate::{
     },
     request::command::{Command, CommandReply},
     store::is_named,
-};
-use bytes::{Bytes, BytesMut};
-use raft_core::{
-    Bootstrap, BootstrapError, GroupId, Incarnation, Input, Instant, LogIndex, LogPosition, Node,
-    NodeId, Role, TransferRequest,
-    client::protocol::Book,
-    driver::{Batch, SnapshotFile},
 };
 
 /// A replica on its host. Its methods take the engine's time, and those of `group` the node's.

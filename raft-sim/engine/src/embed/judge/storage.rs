@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use raft_core::{
+    Boot, BootId, Configuration, Entries, Entry, EntryKind, EntryRef, HardState, Incarnation,
+    Input, LogIndex, LogPosition, NodeId, Output, Persist, SnapshotId, SnapshotMeta, StageId,
+};
+
 use super::difference;
 use crate::{
     evidence::nodes,
     oracle::{About, Check, Defect},
-};
-use raft_core::{
-    Boot, BootId, Configuration, Entries, Entry, EntryKind, EntryRef, HardState, Incarnation,
-    Input, LogIndex, LogPosition, NodeId, Output, Persist, SnapshotId, SnapshotMeta, StageId,
 };
 
 /// Every entry that any node has written.

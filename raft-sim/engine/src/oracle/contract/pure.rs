@@ -34,6 +34,8 @@ impl Pure {
 
 #[cfg(test)]
 mod tests {
+    use raft_core::NodeId;
+
     use crate::{
         oracle::{
             Observation,
@@ -42,7 +44,6 @@ mod tests {
         },
         process::Promises,
     };
-    use raft_core::NodeId;
 
     #[test]
     fn a_shadow_that_differs_is_detected() {

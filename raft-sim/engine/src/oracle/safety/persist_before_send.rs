@@ -187,6 +187,8 @@ impl PersistBeforeSend {
 
 #[cfg(test)]
 mod tests {
+    use raft_core::{Role, Term};
+
     use super::*;
     use crate::{
         oracle::{
@@ -195,7 +197,6 @@ mod tests {
         },
         process::Promises,
     };
-    use raft_core::{Role, Term};
 
     #[test]
     fn any_message_waits_for_its_term() {

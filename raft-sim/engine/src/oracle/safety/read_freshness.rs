@@ -176,6 +176,8 @@ impl ReadFreshness {
 
 #[cfg(test)]
 mod tests {
+    use raft_core::{LogIndex, NodeId, Term};
+
     use crate::{
         oracle::{
             Observation, Rule,
@@ -185,7 +187,6 @@ mod tests {
         process::{MessageKind, MessageLabel, NodeView, Promises},
         workload::reads::Level,
     };
-    use raft_core::{LogIndex, NodeId, Term};
 
     fn invoke(kit: &mut Kit, op: u64) {
         kit.observe(Observation::OpInvoked { op, read: true }).unwrap();

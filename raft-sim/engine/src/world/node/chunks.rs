@@ -5,6 +5,13 @@
 //! partially received snapshot survives a restart, and the next offer of that snapshot resumes it.
 //! Thesis §5.1.
 
+use raft_core::{
+    Incarnation, Instant, NodeId, Origin, ReceivedSnapshot, SendFailure, SendSnapshot, Term,
+    chunk::{
+        ChunkMessage, ChunkOptions, ChunkSender, ReceiverOutput, SenderOutput, SnapshotDigest,
+    },
+};
+
 use crate::{
     evidence::{Evidence, messages::of_chunk},
     oracle::{Fact, Observation, coverage::Point},
@@ -17,12 +24,6 @@ use crate::{
         faults::network::MessageKey,
         node::transfers::{ChunkWrite, TransferEvent, TransferOutput, Transfers},
         queue::Class,
-    },
-};
-use raft_core::{
-    Incarnation, Instant, NodeId, Origin, ReceivedSnapshot, SendFailure, SendSnapshot, Term,
-    chunk::{
-        ChunkMessage, ChunkOptions, ChunkSender, ReceiverOutput, SenderOutput, SnapshotDigest,
     },
 };
 

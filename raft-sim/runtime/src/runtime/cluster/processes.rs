@@ -2,6 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use raft_core::{Instant, Node, NodeId, Options, Role};
+use raft_runtime::{
+    Handle, Replicated, Result, Runtime,
+    engine::{Action, Engine, Entropy, Event, Level, Queue, ServerSettings, Settings, Start, Work},
+    store::{Storage, StorageOptions},
+};
+
 use crate::{
     escape::neutralised,
     random::stream::{Purpose, Stream},
@@ -10,12 +17,6 @@ use crate::{
         stream::{HostId, Link, Net},
     },
     units,
-};
-use raft_core::{Instant, Node, NodeId, Options, Role};
-use raft_runtime::{
-    Handle, Replicated, Result, Runtime,
-    engine::{Action, Engine, Entropy, Event, Level, Queue, ServerSettings, Settings, Start, Work},
-    store::{Storage, StorageOptions},
 };
 
 /// The host id of the first client. A server's host id is its node id.

@@ -7,6 +7,7 @@
 use std::io;
 
 use raft_core::{Configuration, LogIndex};
+use raft_runtime::store::StoreError;
 
 use super::{World, servers::Server};
 use crate::{
@@ -14,7 +15,6 @@ use crate::{
     runtime::{Application, fs::Corruption},
     schedule::{Theme, plan::AxisId},
 };
-use raft_runtime::store::StoreError;
 
 /// If the cluster cannot tolerate the loss of a running server's disk, one in this many attempts
 /// corrupts it anyway, unless the run spares the hosts. That is rare, because the run then shows

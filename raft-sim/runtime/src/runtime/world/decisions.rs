@@ -3,17 +3,18 @@
 
 use core::mem;
 
-use super::World;
-use crate::{
-    evidence::{Evidence, Prompt, Topic},
-    oracle::{Details, Part, Subject, coverage::Point},
-    runtime::Application,
-};
 use raft_core::server::Remark;
 use raft_runtime::{
     Error,
     engine::{Decided, Decision, Engine, Event, FailureKind, Level, SeatStep},
     store::StoreError,
+};
+
+use super::World;
+use crate::{
+    evidence::{Evidence, Prompt, Topic},
+    oracle::{Details, Part, Subject, coverage::Point},
+    runtime::Application,
 };
 
 /// The decisions of one engine that the world has not taken yet, each with the input that led to it.

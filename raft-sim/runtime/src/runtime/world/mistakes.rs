@@ -1,16 +1,17 @@
 //! Mistakes of the operator, which a cluster must survive.
 
-use super::{Event, World, tasks::Duty};
-use crate::{
-    oracle::{About, coverage::Point},
-    runtime::{Application, ledger::Purpose},
-    units::Ns,
-};
 use bytes::Bytes;
 use raft_core::{ConfigAction, ConfigChange};
 use raft_runtime::{
     Identity,
     engine::{ConnectionId, Event as EngineEvent},
+};
+
+use super::{Event, World, tasks::Duty};
+use crate::{
+    oracle::{About, coverage::Point},
+    runtime::{Application, ledger::Purpose},
+    units::Ns,
 };
 
 /// A setting with which a server cannot do its work.

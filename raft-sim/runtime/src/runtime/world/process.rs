@@ -6,6 +6,12 @@ use core::{
 };
 use std::{collections::BTreeSet, rc::Rc};
 
+use raft_core::{Instant, Node};
+use raft_runtime::{
+    Handle, Identity, Runtime,
+    engine::{Action, Engine, Entropy, Event as EngineEvent},
+};
+
 use super::{
     Event, World,
     alarm::Alarm,
@@ -24,11 +30,6 @@ use crate::{
     schedule::check::TIME_MAX_NS,
     units::Ns,
     world::clock::Clock,
-};
-use raft_core::{Instant, Node};
-use raft_runtime::{
-    Handle, Identity, Runtime,
-    engine::{Action, Engine, Entropy, Event as EngineEvent},
 };
 
 /// The number of actions or of immediate timers in a row that counts as a busy loop.

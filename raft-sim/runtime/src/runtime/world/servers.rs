@@ -1,5 +1,14 @@
 //! Starts, observes and crashes servers, and checks what their data directories keep.
 
+use raft_core::{
+    Configuration, Incarnation, Lifecycle, LogPosition, NodeId, Output, driver::NodeState,
+};
+use raft_runtime::{
+    Error, Identity, Result,
+    engine::{Engine, Queue as WorkQueue, ServerSettings, Start},
+    store::Storage,
+};
+
 use super::{
     Event, World, choose,
     damage::{Damage, MemberRole},
@@ -25,14 +34,6 @@ use crate::{
     tape::{self, Replica, is_moment, moment_of_input},
     units::Ns,
     world::TriggeredFault,
-};
-use raft_core::{
-    Configuration, Incarnation, Lifecycle, LogPosition, NodeId, Output, driver::NodeState,
-};
-use raft_runtime::{
-    Error, Identity, Result,
-    engine::{Engine, Queue as WorkQueue, ServerSettings, Start},
-    store::Storage,
 };
 
 /// The state that outlives the processes of a server.

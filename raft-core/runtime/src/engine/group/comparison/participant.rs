@@ -1,5 +1,10 @@
 //! How a replica computes its own digest for the leader.
 
+use raft_core::{
+    Instant, Lifecycle, LogIndex, NodeId,
+    rsm::{ComparisonId, DigestFailure, FinishedDigest, Format, HostFailure, PendingDigest},
+};
+
 use super::{Context, ReloadCheck, timeout_ns};
 use crate::{
     NotCompared, Replicated,
@@ -9,10 +14,6 @@ use crate::{
         group::{GroupOutput, work::Done},
         network::comparison::{Code, ComparisonMessage, Digest, Outcome, Reload},
     },
-};
-use raft_core::{
-    Instant, Lifecycle, LogIndex, NodeId,
-    rsm::{ComparisonId, DigestFailure, FinishedDigest, Format, HostFailure, PendingDigest},
 };
 
 /// The maximum length of a state machine's error message in a response, in characters.

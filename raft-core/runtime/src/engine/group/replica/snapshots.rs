@@ -2,6 +2,12 @@
 
 use std::ops::ControlFlow;
 
+use raft_core::{
+    Input, Instant,
+    rsm::{Event, Format, Job},
+    server::{Fact, MachineTask},
+};
+
 use super::Replica;
 use crate::{
     Replicated,
@@ -14,11 +20,6 @@ use crate::{
             work::Task,
         },
     },
-};
-use raft_core::{
-    Input, Instant,
-    rsm::{Event, Format, Job},
-    server::{Fact, MachineTask},
 };
 
 impl<F: Format + Replicated + Send> Replica<F> {

@@ -1,5 +1,14 @@
 //! Passing each frame from a client or a peer to the part that handles it.
 
+use bytes::BytesMut;
+use raft_core::{
+    Instant, NodeId,
+    client::{
+        Never,
+        protocol::{Operate, Operated},
+    },
+};
+
 use super::{Host, Phase};
 use crate::{
     engine::{
@@ -19,14 +28,6 @@ use crate::{
     request::{
         command::{Command, CommandReply},
         page,
-    },
-};
-use bytes::BytesMut;
-use raft_core::{
-    Instant, NodeId,
-    client::{
-        Never,
-        protocol::{Operate, Operated},
     },
 };
 

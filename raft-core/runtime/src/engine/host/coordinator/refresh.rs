@@ -2,6 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use raft_core::{
+    Bootstrap, Instant, Membership, NodeId,
+    client::protocol::{Book, Hello},
+    rsm::Adoption,
+};
+
 use super::Host;
 use crate::{
     Error, Result,
@@ -23,11 +29,6 @@ use crate::{
     },
     request::command::CommandReply,
     util::earliest,
-};
-use raft_core::{
-    Bootstrap, Instant, Membership, NodeId,
-    client::protocol::{Book, Hello},
-    rsm::Adoption,
 };
 
 impl Host {

@@ -1,5 +1,15 @@
 //! The events of a host's groups that may send, log or start work.
 
+use bytes::BytesMut;
+use raft_core::{
+    AppendResult, Envelope, GroupId, Input, Message, NodeId,
+    client::{
+        Answer,
+        protocol::{Frame, Operate, Operated},
+    },
+    driver::SnapshotFile,
+};
+
 use super::{
     Groups, Io, catalogue_commands,
     log::{Done, NamedDone},
@@ -25,15 +35,6 @@ use crate::{
     },
     request::command::{Command, CommandReply},
     store::is_named,
-};
-use bytes::BytesMut;
-use raft_core::{
-    AppendResult, Envelope, GroupId, Input, Message, NodeId,
-    client::{
-        Answer,
-        protocol::{Frame, Operate, Operated},
-    },
-    driver::SnapshotFile,
 };
 
 fn no_route() -> Failure {

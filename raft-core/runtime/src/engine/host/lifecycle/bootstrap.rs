@@ -10,14 +10,15 @@
 
 use std::collections::BTreeMap;
 
+use raft_core::{
+    Bootstrap, Configuration, Incarnation, Instant, LogIndex, LogPosition, NodeId, Settings,
+    SnapshotMeta, StageId, Term, driver::SnapshotFile,
+};
+
 use super::restored_position::start_position;
 use crate::engine::{
     host::connections::peers::Peers,
     network::frame::{Greeting, Proposal},
-};
-use raft_core::{
-    Bootstrap, Configuration, Incarnation, Instant, LogIndex, LogPosition, NodeId, Settings,
-    SnapshotMeta, StageId, Term, driver::SnapshotFile,
 };
 
 /// The shortest interval between log lines about a bootstrap that cannot happen yet.

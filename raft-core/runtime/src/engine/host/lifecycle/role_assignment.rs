@@ -5,11 +5,12 @@
 //! promotes it once it has caught up. Each step follows from the configuration and the claim alone, so
 //! any later leader continues.
 
-use crate::engine::{SeatStep, group::Group, network::frame::Seat};
 use raft_core::{
     ChangeError, ConfigAction, ConfigChange, Configuration, Incarnation, Instant, LogPosition,
     Node, NodeId, Role,
 };
+
+use crate::engine::{SeatStep, group::Group, network::frame::Seat};
 
 /// The request of a replica for a role.
 #[derive(Clone, Copy)]

@@ -3,6 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use raft_core::{
+    ChangeError, ConfigAction, ConfigChange, Incarnation, Instant, LogIndex, Node, NodeId, Role,
+};
+
 use crate::engine::{
     Decision,
     group::Group,
@@ -19,9 +23,6 @@ use crate::engine::{
         frame::{Control, Damage, Greeting, RepairStage, Roles, Seat},
         removal::Removal,
     },
-};
-use raft_core::{
-    ChangeError, ConfigAction, ConfigChange, Incarnation, Instant, LogIndex, Node, NodeId, Role,
 };
 
 /// The maximum length of a peer's description of its damage, in characters.
