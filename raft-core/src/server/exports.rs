@@ -9,7 +9,7 @@
 //!
 //! Neither the node nor the journal knows of an export, so a restart removes it as garbage.
 
-use alloc::{format, string::ToString, vec::Vec};
+use alloc::{string::ToString, vec::Vec};
 use core::mem::take;
 
 use super::{FileTask, MachineTask, Server, SnapshotFailure, Todo, metrics::increment};
@@ -172,7 +172,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         self.remove_exports(exports, |export| !export.is_downloading);
         if exports.files.len() < FILES_MAX {
             exports.is_exporting = true;
-            self.log("exporting the state for a peer or a backup".into());
+            self.log(super::Remark::Exporting);
             self.todo.push_back(Todo::Machine(MachineTask::Run(job)));
         }
     }
@@ -226,7 +226,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         let Some(exports) = &mut self.exports else { return };
         if exports.files.iter().any(|export| export.file == file) {
             exports.files.retain(|export| export.file != file);
-            self.log(format!("the export {file} is unreadable or corrupt. Check the disk"));
+            self.log(super::Remark::ExportCorrupt(file));
             self.todo.push_back(Todo::File(FileTask::Remove(file.to_string())));
         }
     }

@@ -29,6 +29,8 @@ pub mod embed;
 pub mod error;
 #[doc(hidden)]
 pub mod escape;
+#[doc(hidden)]
+pub mod evidence;
 pub mod exit;
 #[doc(hidden)]
 pub mod explain;

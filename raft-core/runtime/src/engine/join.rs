@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     Error, Result,
+    engine::Decision,
     request::{
         call::Timeout,
         changes::{CommittedConfiguration, PendingChange},
@@ -120,8 +121,14 @@ impl Join {
                 let applicant = Applicant::new(self.port.clone(), base, host);
                 self.attempt = Some(with_pause(self.port.clone(), applicant.request()));
             }
-            Outcome::Added(disk) => host.on_added(disk),
-            Outcome::Promoted => host.on_joined(),
+            Outcome::Added(disk) => {
+                host.decide(Decision::JoinedAsLearner);
+                host.on_added(disk);
+            }
+            Outcome::Promoted => {
+                host.decide(Decision::JoinedAsVoter);
+                host.on_joined();
+            }
             Outcome::Postponed => {}
             Outcome::IdInUse => {
                 host.on_id_in_use();

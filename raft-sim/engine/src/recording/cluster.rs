@@ -22,7 +22,8 @@ use super::{
 };
 use crate::{
     error::CliError,
-    oracle::{Observation, OracleLevel, OracleSetup, Oracles, Rule, RuleSet},
+    evidence::Evidence,
+    oracle::{About, Observation, OracleLevel, OracleSetup, Oracles, Rule, RuleSet},
     outcome::{FatesMet, RunOutcome, RunStats, Verdict},
     process::{Claim, MessageLabel, Promises},
     schedule::{
@@ -283,14 +284,14 @@ impl Cluster {
         self.advance_time(ended);
         self.watch.begin(FAULT_EVENT_CODE, "fault", node.0);
         self.watch.field("fault", || raft_json::to_value(&fault).unwrap_or_default());
-        self.watch.note(|| format!("{node} is down; 0 writes lost"));
+        self.watch.note(|| Evidence::Down { n: node.0, has_lost_writes: false });
         self.kills.push(TimedFault { id: self.kills.len() as u64, at_ns: self.watch.now, fault });
 
         // Losing state that was reported as durable is a violation, because other nodes may rely on
         // it.
         if let Some(loss) = describe_loss(&self.nodes[n].replica.disk, &found) {
             let reason = format!("{node} {loss}");
-            self.watch.note(|| reason.clone());
+            self.watch.note(|| reason.clone().about(&[&node]));
             let rule = Rule::PersistBeforeSend;
             self.watch.see(Observation::Judged { rule, node: Some(node), broken: Some(&reason) });
         }
@@ -354,7 +355,7 @@ impl Cluster {
     fn uncheckable_rule(&self) -> Option<Rule> {
         let broken =
             self.watch.broken.as_ref().filter(|broken| NEED_LAST_STEPS.contains(&broken.rule))?;
-        let index = broken.subject.as_ref()?.entries.last()?;
+        let index = broken.subject.entries.last()?;
         self.unrecorded_messages.is_some_and(|last| *index <= last.0).then_some(broken.rule)
     }
 

@@ -15,7 +15,10 @@ use super::{
 };
 use crate::{
     Error,
-    engine::network::{Network, routed::Route},
+    engine::{
+        Decision,
+        network::{Network, routed::Route},
+    },
     request::call::Timeout,
 };
 
@@ -58,6 +61,10 @@ impl Context<'_> {
             frame = route.wrap(&frame);
         }
         self.links.send(self.now, self.network, to, Origin { route: self.route, sender }, frame);
+    }
+
+    pub(super) fn decide(&mut self, decision: &Decision) {
+        self.links.decisions.add(None, decision);
     }
 
     pub(super) fn timed_out(&self) -> Error {

@@ -3,7 +3,8 @@
 use super::World;
 use crate::{
     embed::{Order, Report},
-    oracle::Defect,
+    evidence::{Topic, plain},
+    oracle::{About, Defect},
 };
 
 impl World<'_> {
@@ -33,9 +34,11 @@ impl World<'_> {
                 self.watch.record(rule, check);
             }
             Report::Met(point) => self.count(point),
-            Report::Note(text) => {
+            Report::Note(event) => {
                 self.begin_event("driver", id);
-                self.watch.note(|| text);
+                self.watch.note(|| {
+                    format!("{id} reports: {}", plain::words(&event)).about(&[&id, &Topic::Session])
+                });
             }
         }
     }

@@ -3,7 +3,7 @@
 use super::{Event, Phase, World, choose, operator::changes_members, server_of};
 use crate::{
     embed::{Activity, Order},
-    explain::evidence::Obstacle,
+    evidence::{Evidence, Obstacle},
     fs::Failure,
     schedule::{
         Fault, Operation, TimedFault,
@@ -36,7 +36,7 @@ impl World<'_> {
         if let Some((axis, is_applied)) = outcome {
             self.faults.count(axis, is_applied);
             if !is_applied {
-                self.note(|| "this is not possible at the moment, so nothing happens".to_owned());
+                self.watch.note(|| Evidence::FaultMissed {});
             }
         }
     }
@@ -137,7 +137,7 @@ impl World<'_> {
 
     fn arm(&mut self, fault: TriggeredFault, word: u64) {
         if fault.moment != Moment::FileCreated || !fault.is_crash() {
-            return self.triggers.arm(fault);
+            return self.triggers.arm(fault, self.watch.oracles.hits());
         }
 
         // Only the disk sees this moment, so the fault waits at one node, which should be a member.
@@ -155,7 +155,7 @@ impl World<'_> {
         let TriggeredFault { moment, strike, for_ns, .. } = fault;
         let node = self.servers[server].id;
         self.begin_event("strike", node);
-        self.watch.note(|| format!("{strike:?} strikes {node} at the moment {moment:?}"));
+        self.watch.note(|| Evidence::Strike { n: node.0, strike, moment });
 
         let (axis, is_applied) = match strike {
             Strike::Kill => (AxisId::Crash, self.crash(server, false, for_ns)),

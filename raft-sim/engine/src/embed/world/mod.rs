@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     fault::fates::Fates,
-    oracle::{Check, Defect, OracleSetup, Oracles, Rule, coverage::Point},
+    oracle::{About, Check, Defect, OracleSetup, Oracles, Rule, coverage::Point},
     outcome::{FatesMet, LinHow, RunOptions, RunOutcome, RunStats, Verdict},
     process::Promises,
     schedule::Schedule,
@@ -232,8 +232,8 @@ impl World<'_> {
     }
 
     /// Adds a sentence to the trace and to explanations.
-    fn note(&mut self, text: impl FnOnce() -> String) {
-        self.watch.note(|| format!("runtime: {}", text()));
+    fn note(&mut self, node: NodeId, text: impl FnOnce() -> String) {
+        self.watch.note(|| text().about(&[&node]));
     }
 
     /// Records a check for `defect`, or for another defect of a driver.

@@ -5,7 +5,8 @@ use raft_core::{NodeId, driver::NodeState};
 use super::{World, large_frames::LargeFrames, server_of};
 use crate::{
     embed::{Activity, Application, Order, judge::Duties},
-    oracle::{About, Check, Defect, Details},
+    evidence::Evidence,
+    oracle::{About, Check, Defect},
 };
 
 /// The time after healing in which a run must reach its last goal, in election timeouts. It covers the
@@ -49,7 +50,7 @@ impl Phase {
 impl World<'_> {
     pub(super) fn heal(&mut self) {
         self.begin_event("phase", NodeId(0));
-        self.watch.note(|| "Chaos ends; the faults are healed".to_owned());
+        self.watch.note(|| Evidence::Healing {});
         self.phase = Phase::Write(None);
 
         let election_ns = self.election_ns();
@@ -169,7 +170,7 @@ impl World<'_> {
     fn report_stall(&mut self) {
         let since = self.healed_at;
         let stalled = |defect: Defect, text: &str| {
-            defect.at(None, Details::quote(format!("{text}; {}", self.describe_nodes())))
+            defect.at(None, format!("{text}; {}", self.describe_nodes()).about(&[]))
         };
         let goal = match &self.phase {
             Phase::Write(_) => {

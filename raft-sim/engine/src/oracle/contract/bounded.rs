@@ -6,7 +6,7 @@
 use raft_core::NodeId;
 
 use crate::{
-    oracle::{Check, Details, Rule, broken},
+    oracle::{About, Check, Rule, broken},
     process::view::Loads,
 };
 
@@ -60,10 +60,9 @@ fn report_excess(node: NodeId, loads: &Loads) -> Check {
     match queues.iter().find(|(_, (size, limit))| size > limit) {
         Some((queue, (size, limit))) => broken(
             Rule::Bounded,
+            queue,
             node,
-            Details::quote(format!(
-                "too many {queue}: {node} has {size}, and its limit is {limit}"
-            )),
+            format!("too many {queue}: {node} has {size}, and its limit is {limit}").about(&[]),
         ),
         None => Ok(()),
     }
@@ -71,8 +70,13 @@ fn report_excess(node: NodeId, loads: &Loads) -> Check {
 
 #[cfg(test)]
 mod tests {
-    use crate::oracle::testkit::{ALL, Kit};
-    use crate::{oracle::Rule::Bounded, process::Promises};
+    use crate::{
+        oracle::{
+            Rule::Bounded,
+            testkit::{ALL, Kit},
+        },
+        process::Promises,
+    };
 
     #[test]
     fn each_load_over_its_limit_is_detected() {

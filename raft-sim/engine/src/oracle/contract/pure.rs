@@ -25,23 +25,25 @@ impl Pure {
     pub(crate) fn on_differed(&mut self, node: NodeId, difference: &str) -> Check {
         self.checks += 1;
         broken(
-            Rule::Pure,
+            Rule::Pure, "second-instance",
             node,
-            Details::quote(format!(
-                "a second instance of {node} received the same inputs, but differs in {difference}"
-            )),
+            Details::quote(difference).within(|difference| format!("a second instance of {node} received the same inputs, but differs in {difference}")),
         )
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::oracle::testkit::{ALL, Kit};
+    use raft_core::NodeId;
+
     use crate::{
-        oracle::{Observation, Rule::Pure},
+        oracle::{
+            Observation,
+            Rule::Pure,
+            testkit::{ALL, Kit},
+        },
         process::Promises,
     };
-    use raft_core::NodeId;
 
     #[test]
     fn a_shadow_that_differs_is_detected() {

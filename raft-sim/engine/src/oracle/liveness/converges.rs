@@ -6,7 +6,7 @@
 
 use raft_core::{LogIndex, NodeId};
 
-use crate::oracle::{About, Check, Defect, Details, Phase, Rule, broken};
+use crate::oracle::{About, Check, Defect, Phase, Rule, broken};
 
 /// The `converges` oracle.
 #[derive(Clone, Debug, Default)]
@@ -42,7 +42,7 @@ impl Convergence {
         if reached {
             return Ok(());
         }
-        Defect::NotConverged.at(None, Details::quote(missing))
+        Defect::NotConverged.at(None, missing.to_owned().about(&[]))
     }
 
     /// Checks that the final state of `node` equals that of the first member.
@@ -60,6 +60,7 @@ impl Convergence {
         let FinalState { node: other, applied: other_applied, machine: other_machine } = first;
         broken(
             Rule::Converges,
+            "final-state",
             node,
             format!(
                 "{node} ends with {applied} applied and digest {machine:016x}, {other} with \
@@ -73,8 +74,7 @@ impl Convergence {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle::testkit::Kit;
-    use crate::oracle::{Observation, Rule::Converges};
+    use crate::oracle::{Observation, Rule::Converges, testkit::Kit};
 
     fn quiesced(reached: bool, recoverable: bool) -> Observation<'static> {
         let missing = "n3 is at 4 of 9";

@@ -50,6 +50,7 @@ impl Durable {
 
         broken(
             Rule::CommittedDurable,
+            "not-durable",
             node,
             format!(
                 "index {upto} {predicate}, but {} would still have it after a crash",
@@ -62,8 +63,10 @@ impl Durable {
 
 #[cfg(test)]
 mod tests {
-    use crate::oracle::Rule::CommittedDurable;
-    use crate::oracle::testkit::{Kit, hard};
+    use crate::oracle::{
+        Rule::CommittedDurable,
+        testkit::{Kit, hard},
+    };
 
     fn leader_with_two_entries() -> Kit {
         let mut kit = Kit::new(3);

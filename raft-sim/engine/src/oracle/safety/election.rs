@@ -39,6 +39,7 @@ impl Election {
             None => Ok(()),
             Some(previous) => broken(
                 Rule::ElectionSafety,
+                "two-leaders",
                 leadership.node,
                 format!(
                     "{} leads term {term} (boot {}, reign {}), which {} already led (boot {}, \
@@ -61,8 +62,7 @@ mod tests {
     use raft_core::{NodeId, Role};
 
     use super::*;
-    use crate::oracle::Rule::ElectionSafety;
-    use crate::oracle::testkit::Kit;
+    use crate::oracle::{Rule::ElectionSafety, testkit::Kit};
 
     #[test]
     fn a_second_node_leading_the_term_is_detected() {

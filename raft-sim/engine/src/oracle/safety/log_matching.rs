@@ -80,6 +80,7 @@ impl LogMatching {
             if entry.position.index != expected {
                 return broken(
                     Rule::LogMatching,
+                    "misplaced",
                     node,
                     format!(
                         "the log of {node} holds an entry with index {} at index {expected}",
@@ -108,6 +109,7 @@ impl LogMatching {
             if link.term < before {
                 return broken(
                     Rule::LogMatching,
+                    "terms-decrease",
                     node,
                     format!(
                         "terms decrease along the log of {node} ({location}): term {before} at \
@@ -160,6 +162,7 @@ impl LogMatching {
 
         broken(
             Rule::LogMatching,
+            "prefix-differs",
             node,
             format!(
                 "the log of {node} ({location}) differs at or before index {index}, term {}, from \
@@ -177,8 +180,10 @@ mod tests {
     use rand_chacha::ChaCha8Rng;
 
     use super::*;
-    use crate::oracle::Rule::LogMatching as ID;
-    use crate::oracle::testkit::{Kit, entry, other_entry};
+    use crate::oracle::{
+        Rule::LogMatching as ID,
+        testkit::{Kit, entry, other_entry},
+    };
 
     #[test]
     fn another_entry_at_the_same_place_is_detected() {

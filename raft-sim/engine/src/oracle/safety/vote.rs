@@ -143,6 +143,7 @@ impl Vote {
                     Some(vote) => report_second_vote(node, after.term, previous, vote, "its view"),
                     None => broken(
                         Rule::OneVotePerTerm,
+                        "forgotten",
                         node,
                         format!("{node} forgot its vote for {previous} within term {}", after.term)
                             .about(&[&node, &previous, &after.term]),
@@ -203,6 +204,7 @@ impl Vote {
                 self.checks += 1;
                 broken(
                     Rule::OneVotePerTerm,
+                    "erased",
                     node,
                     format!(
                         "{node} erased its vote for {previous} in term {} from its disk",
@@ -226,6 +228,7 @@ fn report_second_vote(
 ) -> Check {
     broken(
         Rule::OneVotePerTerm,
+        "second-vote",
         node,
         format!("{node} voted for {previous} in term {term} and now for {vote}, seen in {source}")
             .about(&[&node, &previous, &vote, &term]),
@@ -237,8 +240,13 @@ mod tests {
     use raft_core::LogPosition;
 
     use super::*;
-    use crate::oracle::testkit::{ALL, Kit, hard};
-    use crate::{oracle::Rule::OneVotePerTerm, process::Promises};
+    use crate::{
+        oracle::{
+            Rule::OneVotePerTerm,
+            testkit::{ALL, Kit, hard},
+        },
+        process::Promises,
+    };
 
     /// Returns a cluster without the `persist-before-send` oracle, for tests that send votes that
     /// were never persisted.

@@ -307,7 +307,7 @@ impl Driver<'_> {
             News::Met(point) => self.host.report(Report::Met(point)),
             news => {
                 if !matches!(news, News::State { .. } | News::Installed(..)) {
-                    self.host.report(Report::Note(format!("{news:?}")));
+                    self.host.report(Report::Note(Box::new(news.clone())));
                 }
                 let reports = self.shared.judge.borrow_mut().observe(self.host.id(), news);
                 reports.into_iter().for_each(|report| self.host.report(report));

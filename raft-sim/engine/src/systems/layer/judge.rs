@@ -22,7 +22,7 @@ fn checked(rule: Rule, node: NodeId, problem: Option<Details>) -> Report {
         Some(details) if rule == Rule::StateMachineRuns => {
             Defect::StateMachineStopped.at(node, details)
         }
-        Some(details) => broken(rule, node, details),
+        Some(details) => broken(rule, "layer", node, details),
     };
     Report::Checked(rule, check)
 }
@@ -191,14 +191,14 @@ impl Judge {
             if let Some((_, index)) = self.changes.range(later).next() {
                 let details = format!("{node} has a watch since {since} that {index} did not fire")
                     .about(&[node, since, index]);
-                return broken(Rule::Watches, *node, details);
+                return broken(Rule::Watches, "watch-never-fires", *node, details);
             }
         }
 
         let alive = self.abandoned.iter().find(|session| !self.ended.contains_key(session));
         alive.map_or(Ok(()), |alive| {
             let text = format!("the client of {alive} is gone, and it does not end");
-            broken(Rule::Sessions, None, text.about(&[alive]))
+            broken(Rule::Sessions, "session-never-ends", None, text.about(&[alive]))
         })
     }
 }

@@ -7,6 +7,7 @@
 use raft_core::LogIndex;
 
 use crate::{
+    evidence::{Evidence, OperationStep},
     oracle::{Fact, Observation},
     units::Ns,
     workload::reads::Level,
@@ -40,7 +41,10 @@ impl World<'_> {
         self.report(n, Fact::ReadReleased { index, staleness, too_stale: too_old });
 
         if too_old {
-            self.watch.note(|| format!("operation {} refused: too old", request.op));
+            self.watch.note(|| Evidence::Operation {
+                op: request.op,
+                step: OperationStep::Declined { n: self.hosts[n].id.0, why: "too old".to_owned() },
+            });
             self.respond(n, request, ClientResult::Refused(None));
         } else if self.hosts[n].machine.applied() >= index {
             self.serve_read(n, request);

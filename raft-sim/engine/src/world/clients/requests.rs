@@ -6,7 +6,7 @@
 use raft_json::json;
 
 use crate::{
-    explain::evidence::{Evidence, plain},
+    evidence::{Evidence, OperationStep, plain},
     oracle::Observation,
     process::{Input, MessageKind},
     schedule::MessageId,
@@ -108,7 +108,10 @@ impl World<'_> {
         let op = self.clients.invoke(client, call.clone(), how, with, &mut self.history);
 
         self.watch.record_evidence(|| [Evidence::Call { op, call, is_probe }]);
-        self.watch.note(|| format!("client {client} begins operation {op}"));
+        self.watch.note(|| Evidence::Operation {
+            op,
+            step: OperationStep::Begun { client: client as u64 },
+        });
         self.watch.see(Observation::OpInvoked { op, read });
     }
 
@@ -254,7 +257,10 @@ impl World<'_> {
                 let read = self.history.is_read(op);
                 let failed = matches!(reply, Reply::Swapped { ok: false });
                 digest_reply(&mut self.watch.digest, &reply, index.0);
-                self.watch.note(|| format!("operation {op} returns at {index}: {reply:?}"));
+                self.watch.note(|| Evidence::Operation {
+                    op,
+                    step: OperationStep::Returned { index: index.0, reply: reply.clone() },
+                });
 
                 self.history.complete(op, reply, index);
                 if local {
@@ -288,7 +294,7 @@ impl World<'_> {
     /// Returns its request, if the client had an operation.
     pub(crate) fn withdraw(&mut self, client: usize) -> Option<Call> {
         let PendingOperation { op, call, .. } = self.clients.withdraw(client)?;
-        self.watch.note(|| format!("operation {op} refused for certain"));
+        self.watch.note(|| Evidence::Operation { op, step: OperationStep::Rejected });
         self.history.exclude(op);
         self.watch.see(Observation::OpRefused { op });
         Some(call)
@@ -325,7 +331,7 @@ impl World<'_> {
             return;
         };
 
-        self.watch.note(|| format!("operation {op} stays unknown"));
+        self.watch.note(|| Evidence::Operation { op, step: OperationStep::Abandoned });
         self.watch.see(Observation::OpUnknown { op });
         self.record_return(client, false);
         self.finish_operation(client);

@@ -3,6 +3,7 @@
 use raft_core::Incarnation;
 
 use crate::{
+    evidence::Evidence,
     oracle::{Fact, Observation},
     process::{Changed, Start, Stepped},
     workload::kv::Command,
@@ -152,7 +153,7 @@ impl World<'_> {
         }
         self.hosts[n].report_shadow(&mut self.watch);
 
-        self.watch.note(|| format!("{node} is down; {} writes lost", lost.writes));
+        self.watch.note(|| Evidence::Down { n: node.0, has_lost_writes: lost.writes > 0 });
         self.hosts[n].stop();
         self.end_transfers(n, power_loss);
     }

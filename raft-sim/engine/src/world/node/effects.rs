@@ -10,6 +10,7 @@ use super::{
     snapshots::Provenance,
 };
 use crate::{
+    evidence::Evidence,
     oracle::{Fact, Observation, RequestKind, coverage::Point},
     process::{Effect, Ending, Entry, erased::Erased},
     world::{Event, World, clients::history::ClientResult, disk::latency, queue::Class},
@@ -55,7 +56,7 @@ impl World<'_> {
             Effect::DiscardSnapshot { stage } => self.discard_stage(n, stage),
             Effect::CompactTo(index) => self.compact(n, index),
             Effect::Admitted { deferred, ticket } => self.on_proposal_admitted(n, deferred, ticket),
-            Effect::OperationEnded { ticket, done } => self.operation_ended(n, ticket, done),
+            Effect::OperationEnded { ticket, .. } => self.operation_ended(n, ticket),
             Effect::Send { to, message } => self.send(n, to, message),
             Effect::Apply { entries, first_ticket, skipped } => {
                 self.enqueue_entries(n, entries, first_ticket, skipped);
@@ -96,7 +97,7 @@ impl World<'_> {
         let last = last.position.index;
 
         let host = &self.hosts[n];
-        self.watch.note(|| format!("apply {first} to {last}"));
+        self.watch.note(|| Evidence::Apply { n: host.id.0, first: first.0, last: last.0 });
         self.watch.see(Observation::ApplyHanded { node: host.id, first, last });
         if self.strict.on
             && let Some(install) = host.pending_install()

@@ -7,7 +7,8 @@
 use raft_core::{Configuration, EntryKind, LogIndex};
 
 use crate::{
-    oracle::{Fact, Observation, Published, coverage::Point},
+    evidence::Evidence,
+    oracle::{About, Fact, Observation, Published, coverage::Point},
     process::{Effect, Entry, EntryId, HardRecord, Input, erased::Erased},
     schedule::{DiskOpId, Exception},
     units::Ns,
@@ -74,7 +75,7 @@ impl World<'_> {
         let sequence = host.disk.sequence;
         let written = host.disk.pending.back();
         let ids: &[EntryId] = written.map_or(&[], |write| &write.ids);
-        self.watch.note(|| format!("persist #{sequence} {first} to {last} {hard:?}"));
+        self.watch.note(|| Evidence::persist(node, hard));
         self.watch.see(Observation::PersistHanded {
             node,
             sequence,
@@ -252,7 +253,10 @@ impl World<'_> {
                 self.apply_batch(n, &entries, first_ticket, skipped);
             }
             Some(ApplyWork::Install(meta)) if host.inject_install_failure(meta.index()) => {
-                self.watch.note(|| format!("the install of {} fails", meta.index()));
+                self.watch.note(|| {
+                    format!("installing the snapshot at index {} fails", meta.index())
+                        .about(&[&host.id])
+                });
                 self.run_apply_queue(n);
                 self.step(n, Input::ApplyFailed(meta.index()), None);
             }

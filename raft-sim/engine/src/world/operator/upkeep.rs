@@ -4,6 +4,7 @@
 //! request is left, the operator compares each member with a copy restarted from its disk.
 
 use crate::{
+    evidence::Evidence,
     oracle::{Defect, LeaderInTerm, Rule, compare_restart},
     schedule::{Fault, Operation},
     world::{Event, World, event::tie, operator::requests::Request, phases::Stage, queue::Class},
@@ -79,7 +80,7 @@ impl World<'_> {
 
         let leader = leader.map(|n| LeaderInTerm { n, term: self.hosts[n].view.term });
         let accepted = self.operate(node, &request);
-        self.watch.note(|| format!("an operator asks for {request:?}: {accepted}"));
+        self.watch.note(|| Evidence::Upkeep { what: request.clone(), is_accepted: accepted });
 
         self.upkeep.on_attempt(accepted);
         self.monitors.borrow_mut().healthy.on_request(self, &request, accepted, leader);

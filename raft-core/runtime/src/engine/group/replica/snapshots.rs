@@ -12,7 +12,7 @@ use super::Replica;
 use crate::{
     Replicated,
     engine::{
-        Level,
+        Decision,
         group::{
             GroupOutput,
             snapshot_builder::{Ending, Stage},
@@ -69,11 +69,8 @@ impl<F: Format + Replicated + Send> Replica<F> {
                 self.take(now, Fact::NotSaved(id));
             }
             Ending::NotReplayed { id, base, reason } => {
-                let line = format!(
-                    "cannot build a snapshot from the one at entry {base}, so commands may wait for \
-                     the next attempt: {reason}"
-                );
-                self.outputs.push_back(GroupOutput::Log(Level::Info, line));
+                let decision = Decision::SnapshotNotBuilt { base, reason };
+                self.outputs.push_back(GroupOutput::decided(decision));
                 self.take(now, Fact::NotSaved(id));
             }
         }

@@ -6,14 +6,13 @@ use super::replica_health::{health_of, status_of};
 use crate::{
     Health, NodeStatus,
     engine::{
+        decision::REPAIR_ADVICE,
         host::{
             connections::clients::Clients,
             groups::NamedGroups,
             lifecycle::host_record::HostRecord,
             repair::{
-                corrupt_entries::EntryRepair,
-                damaged_peers::DamagedPeers,
-                damaged_server::{REPAIR_ADVICE, Repair},
+                corrupt_entries::EntryRepair, damaged_peers::DamagedPeers, damaged_server::Repair,
             },
             replica::HostedReplica,
             services::Resources,

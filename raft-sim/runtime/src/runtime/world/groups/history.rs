@@ -4,7 +4,10 @@
 use raft_core::{ClusterId, Incarnation, Node, NodeId};
 
 use super::{super::World, Opening, RunningReplica};
-use crate::{oracle::groups, runtime::Application};
+use crate::{
+    oracle::{About, InGroup, groups},
+    runtime::Application,
+};
 
 /// The replica that a host has stored.
 #[derive(Clone, Copy)]
@@ -66,7 +69,7 @@ impl<A: Application> World<'_, A> {
 
         if ledger.lock().generation() < generation {
             self.replay_group(index);
-            self.note(|| format!("group {name} has been created again"));
+            self.note(|| format!("group {name} has been created again").about(&[&InGroup(&name)]));
             ledger.lock().begin_generation(generation);
         }
     }

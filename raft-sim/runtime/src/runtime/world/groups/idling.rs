@@ -4,7 +4,7 @@ use raft_core::{LogPosition, Node, Role};
 
 use super::{super::World, GroupView, RunningReplica, changes::Stage};
 use crate::{
-    oracle::{Checked, groups},
+    oracle::{About, Checked, InGroup, groups},
     runtime::Application,
     units::Ns,
 };
@@ -120,7 +120,9 @@ impl<A: Application> World<'_, A> {
         if has_gone_idle && let Some(checked) = self.group(group).check_idle_leader(host, observed)
         {
             let name = self.groups.all[group].name.clone();
-            self.note(|| format!("group {name} goes idle under {id}"));
+            self.note(|| {
+                format!("group {name} goes idle under {id}").about(&[&id, &InGroup(&name)])
+            });
             self.record(checked);
         }
     }

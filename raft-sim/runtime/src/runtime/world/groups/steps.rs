@@ -11,8 +11,8 @@ use super::{
     Group, Groups,
 };
 use crate::{
-    explain::evidence::Evidence,
-    oracle::{Observation, Oracles, coverage::Point, servers},
+    evidence::Evidence,
+    oracle::{About, Details, InGroup, Observation, Oracles, coverage::Point, servers},
     runtime::Application,
     tape::{Replica, Reporter},
     world::observe::Watch,
@@ -183,14 +183,16 @@ impl<A: Application> World<'_, A> {
         self.count(Point::GroupOpened);
 
         let loss = self.checker(group_index, generation).boot(host, &node, &log).err();
-        let loss =
-            loss.map(|loss| format!("in group {}, {loss}", self.groups.all[group_index].name));
+        let name = self.groups.all[group_index].name.clone();
+        let in_group = |loss: &str| format!("in group {name}, {loss}");
         let suspect = match loss {
             Some(loss) if self.servers[host].may_be_rolled_back() => {
-                Some(Suspect::new(&node, loss))
+                Some(Suspect::new(&node, in_group(&loss)))
             }
             loss => {
-                self.record(servers::check_start(node.id(), loss));
+                let details = loss
+                    .map(|loss| Details::quote(loss).within(in_group).about(&[&InGroup(&name)]));
+                self.record(servers::check_start(node.id(), details));
                 None
             }
         };

@@ -14,7 +14,7 @@ use super::{
     CHOOSE_TRIAL, Duty, GROUPS, Groups,
 };
 use crate::{
-    oracle::{Phase, groups::Awakening},
+    oracle::{About, InGroup, Phase, groups::Awakening},
     runtime::Application,
     units::Ns,
 };
@@ -136,7 +136,10 @@ impl<A: Application> World<'_, A> {
         };
 
         self.begin_event("operator", host);
-        self.note(|| format!("{id}, which leads the idle group {name}, {}", fault.phrase()));
+        self.note(|| {
+            format!("{id}, which leads the idle group {name}, {}", fault.phrase())
+                .about(&[&id, &InGroup(&name)])
+        });
         match fault {
             LeaderFault::None => {}
             LeaderFault::Kill => _ = self.kill(host, Ns::MAX),

@@ -7,8 +7,7 @@ use raft_runtime::{Admin, Limits, engine::Start, store::StoreError};
 
 use super::super::{Event, World, servers::Server, tasks::Duty, view::ClusterView};
 use crate::{
-    explain::words,
-    oracle::{Phase, coverage::Point, servers},
+    oracle::{About, Phase, coverage::Point, servers},
     runtime::{Application, ledger::SharedLedger},
     schedule::Operation,
 };
@@ -65,7 +64,11 @@ impl<A: Application> World<'_, A> {
             ));
 
             self.count(Point::HelpRestartMachine);
-            self.note(|| "the operator restarts the server whose state machine has failed".into());
+            self.note(|| {
+                "the operator restarts the server whose state machine has failed"
+                    .to_owned()
+                    .about(&[])
+            });
             self.shut_down(host, 0, None);
         }
     }
@@ -182,7 +185,7 @@ impl<A: Application> World<'_, A> {
     fn leave_joint(&mut self, admin: &Admin) {
         self.count(Point::HelpLeaveJoint);
         let change = ConfigChange { expect: None, action: ConfigAction::LeaveJoint, force: false };
-        self.ask(Duty::Repair, words::operation(&Operation::LeaveJoint), admin.change(change));
+        self.ask(Duty::Repair, Operation::LeaveJoint.phrase(), admin.change(change));
     }
 
     fn remove_lost_disk(&mut self, admin: &Admin, host: usize) {
