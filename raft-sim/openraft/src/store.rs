@@ -1,10 +1,11 @@
 //! Keeps openraft's vote and log in the simulator's storage.
 
 use std::{
+    io,
     ops::RangeBounds,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
 };
 
@@ -62,6 +63,7 @@ pub struct Store {
     id: NodeId,
     first_entry: Entry,
     commit: Arc<AtomicU64>,
+    has_failed: Arc<AtomicBool>,
 }
 
 impl Store {
@@ -72,7 +74,18 @@ impl Store {
             id: node.id,
             first_entry: members.into_entry(LogPosition::ZERO),
             commit: Arc::default(),
+            has_failed: Arc::default(),
         }
+    }
+
+    /// Waits for `write`, and returns the result that openraft gets.
+    pub async fn result_of(&self, write: Completion<()>) -> io::Result<()> {
+        write.checked().await.inspect_err(|_| self.has_failed.store(true, Relaxed))
+    }
+
+    /// Returns whether openraft has received an error, which is a reason to stop.
+    pub fn has_failed(&self) -> bool {
+        self.has_failed.load(Relaxed)
     }
 
     pub fn vote(&self) -> VoteState {

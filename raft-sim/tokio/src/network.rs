@@ -49,8 +49,9 @@ impl Calls {
 
 /// The connections of one node to the others. Clones share them.
 ///
-/// A request or a reply may be delayed, reordered, duplicated or lost. Its label tells the simulator what
-/// it means in Raft's terms.
+/// A request or a reply may be delayed, reordered, duplicated or lost, unless the adapter declares
+/// [`ordered_links`](crate::Liberties::ordered_links). Its label tells the simulator what it means in
+/// Raft's terms.
 #[derive(Clone)]
 pub struct Network<Request, Reply> {
     shared: Shared,

@@ -173,7 +173,10 @@ impl RunningNode {
                     state.release_work();
                 });
             }
-            Input::PersistFailed(write) => self.shared.lock().halt(format!("write {write} failed")),
+            Input::PersistFailed(write) => {
+                let shared = self.shared.clone();
+                self.executor.spawn(async move { shared.lock().writes.fail(write) });
+            }
             Input::Applied(index) => {
                 let mut state = self.shared.lock();
                 state.machine.on_applied(index);

@@ -2,6 +2,7 @@
 
 use std::{
     collections::VecDeque,
+    io,
     pin::Pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::{Context, Poll, ready},
@@ -92,6 +93,9 @@ impl Shared {
 }
 
 /// The end of a storage call. The work has begun, and continues if this value is dropped.
+///
+/// If the call fails, this future never completes, and the simulator restarts the node. Use
+/// [`checked`](Self::checked) to pass the error to the library.
 #[derive(Debug)]
 #[must_use = "the work is not finished until this future completes"]
 pub struct Completion<T>(Option<oneshot::Receiver<T>>);
@@ -100,6 +104,17 @@ impl<T> Completion<T> {
     pub(crate) fn new() -> (oneshot::Sender<T>, Self) {
         let (sender, receiver) = oneshot::channel();
         (sender, Self(Some(receiver)))
+    }
+
+    /// Waits for the end of the call, and returns its result.
+    ///
+    /// # Errors
+    /// Fails if the call is a [`save`](crate::Storage::save) whose write has failed. The write may or may
+    /// not be on the disk, so the library may repeat it, but must neither rely on it nor undo it. All
+    /// later writes fail too, until the simulator restarts the node.
+    pub async fn checked(self) -> io::Result<T> {
+        let Some(receiver) = self.0 else { return std::future::pending().await };
+        receiver.await.map_err(|_| io::Error::other("the simulated disk has failed"))
     }
 }
 
@@ -110,7 +125,7 @@ impl<T> Future for Completion<T> {
         let Some(receiver) = &mut self.0 else { return Poll::Pending };
         let result = ready!(Pin::new(receiver).poll(context));
         self.0 = None;
-        // The sender is gone only if the node is about to stop.
+        // The sender is gone only if the call has failed, or the node is about to stop.
         result.map_or(Poll::Pending, Poll::Ready)
     }
 }

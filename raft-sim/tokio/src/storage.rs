@@ -62,7 +62,13 @@ impl Storage {
         let Save { term, vote, words, log } = save;
 
         let last = state.log.last().index;
-        let (after, entries) = log.unwrap_or((last, Vec::new()));
+        let (mut after, mut entries) = log.unwrap_or((last, Vec::new()));
+        if state.writes.has_failed() {
+            // The repetition of a failed write must not count as a truncation.
+            let stored = state.log.entries(after.0.saturating_add(1)..);
+            let known = stored.iter().zip(&entries).take_while(|(old, new)| old == new).count();
+            after = after.plus(entries.drain(..known).count() as u64);
+        }
         if let Err(why) = state.log.check(after, &entries) {
             state.halt(why);
             return completion;

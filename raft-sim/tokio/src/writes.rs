@@ -17,8 +17,9 @@ struct Write {
     /// The first index that the write changes, if it changes the log.
     from: Option<LogIndex>,
     words: Bytes,
-    /// The caller, until the disk has completed the write.
+    /// The caller, until the write has ended.
     caller: Option<Sender<()>>,
+    has_failed: bool,
 }
 
 #[derive(Default)]
@@ -38,7 +39,8 @@ impl Writes {
         caller: Sender<()>,
     ) -> WriteId {
         self.last += 1;
-        self.pending.push_back(Write { id: self.last, from, words, caller: Some(caller) });
+        let caller = Some(caller);
+        self.pending.push_back(Write { id: self.last, from, words, caller, has_failed: false });
         self.last
     }
 
@@ -48,7 +50,7 @@ impl Writes {
         let Some(caller) = write.caller.take() else { return };
         self.completed.push((id, caller));
 
-        while self.pending.front().is_some_and(|write| write.caller.is_none()) {
+        while self.pending.front().is_some_and(|write| write.caller.is_none() && !write.has_failed) {
             self.pending.pop_front();
         }
 
@@ -56,6 +58,18 @@ impl Writes {
         for (_, caller) in self.completed.extract_if(.., |(id, _)| *id <= durable) {
             let _may_have_left = caller.send(());
         }
+    }
+
+    /// Drops the caller of the write `id`, and those of the completed writes that wait for it.
+    pub(crate) fn fail(&mut self, id: WriteId) {
+        let Some(write) = self.pending.iter_mut().find(|write| write.id == id) else { return };
+        write.caller = None;
+        write.has_failed = true;
+        self.completed.retain(|(completed, _)| *completed < id);
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.pending.iter().any(|write| write.has_failed)
     }
 
     /// Returns the newest write that is durable, or [`NO_WRITE`].

@@ -86,7 +86,7 @@ pub(crate) enum Event {
     /// A node boots from its disk. Unless `again_after` is 0 or the faults have ended, the node is
     /// killed that much later and stays down for `down`.
     Boot { node: u8, again_after: Ns, down: Ns },
-    /// A node is killed again shortly after it has restarted.
+    /// A node is killed shortly after it has restarted, or after one of its writes has failed.
     KillAgain { node: u8, boot: u64, down: Ns },
     /// The fault at index `at` of the schedule starts.
     Fault { at: u32 },

@@ -17,6 +17,7 @@ use crate::{
         status::{self, Fields},
         steps,
     },
+    host::Hosted,
     oracle::Observation,
     outcome::Line,
     process::{
@@ -252,6 +253,10 @@ impl Watch {
         let Some(recorder) = self.recorder() else { return };
         if let Some(Answer::Refused { why, .. }) = answer {
             recorder.add(&rejection(host.id, &why.replace('-', " ")));
+        }
+
+        for input in process.peek::<Hosted>().map_or_default(Hosted::handled_late) {
+            recorder.add(&Evidence::Handles { n: host.id.0, input: (*input).into() });
         }
 
         let core = process.peek::<Core>().map(|core| NodeState::of(core.node()));

@@ -59,7 +59,7 @@ use crate::{
     units::Ns,
     world::{
         clients::history::{Epochs, History},
-        net::Net,
+        net::{Net, streams::Streams},
     },
 };
 
@@ -130,6 +130,8 @@ struct World<'s> {
 
     hosts: Hosts,
     net: Net,
+    /// The connections between the nodes, if the system needs ordered links.
+    streams: Option<Streams>,
     versions: Versions,
     /// The options of snapshot transfers, if snapshots are transferred in chunks.
     chunks: Option<ChunkOptions>,
@@ -199,6 +201,8 @@ impl<'s> World<'s> {
             manual: Control::new(nodes),
             hosts,
             net: Net::new(nodes, plan.regions.clone()),
+            streams: (kind.liberties.ordered_links)
+                .then(|| Streams::new(nodes, plan.knobs.election_ns)),
             versions: Versions::new(mixes_versions),
             chunks: node::transfers::chunk_options(schedule),
             known_snapshots: KnownSnapshots::default(),

@@ -12,6 +12,7 @@ use raft_core::{LogIndex, LogPosition, NodeId, Role, SnapshotMeta};
 use super::{
     Maker, Message, Raft, Read, Restart, Save, Snapshot, Wait, Work,
     apply::ended,
+    inbox::{Arrival, Handled, Inbox},
     log::Log,
     members::{Members, configuration},
     observed::ObservedState,
@@ -30,14 +31,11 @@ use crate::{
 #[derive(Clone)]
 pub struct Hosted(pub(super) Rc<Host>);
 
-/// An input that is queued for the Raft library under test.
-pub(super) enum Arrival {
-    Message { from: NodeId, message: Message },
-    Timeout,
-    Propose { ticket: u64, command: Bytes },
-    Read { ticket: u64 },
-    SnapshotTaken(Snapshot),
-    Reconfigure { voters: Vec<NodeId> },
+impl Hosted {
+    /// Returns the inputs on which the latest step has worked, unless it has worked only on its own.
+    pub(crate) fn handled_late(&self) -> &[Handled] {
+        self.0.inbox.handled_late()
+    }
 }
 
 /// A proposal that was appended to the log and has no outcome yet.
@@ -72,7 +70,7 @@ pub(super) struct Host {
     pub(super) timer_at: Option<Ns>,
     /// Whether the Raft library's outputs have been collected at least once since it started.
     pub(super) started: bool,
-    pub(super) inbox: VecDeque<Arrival>,
+    pub(super) inbox: Inbox,
     /// Messages that were passed to the Raft library but not yet reported to the simulator as
     /// received.
     pub(super) delivered: VecDeque<(NodeId, MessageLabel)>,
@@ -83,6 +81,8 @@ pub(super) struct Host {
     /// The number of writes submitted. The last one is in flight if `writing` is set.
     pub(super) writes: u64,
     pub(super) writing: bool,
+    /// Whether a write has failed, so that no later one becomes durable.
+    has_failed_write: bool,
     /// The snapshot to install in the state machine once the in-flight write is durable.
     pub(super) installing: Option<Box<SnapshotMeta>>,
     pub(super) hard: HardRecord,
@@ -160,13 +160,14 @@ impl Host {
             now: start.now,
             timer_at: None,
             started: false,
-            inbox: VecDeque::new(),
+            inbox: Inbox::default(),
             delivered: VecDeque::new(),
             todo: VecDeque::new(),
             effects: VecDeque::new(),
             durable: LogIndex::ZERO,
             writes: 0,
             writing: false,
+            has_failed_write: false,
             installing: None,
             hard,
             words,
@@ -209,7 +210,11 @@ impl Host {
                 continue;
             }
 
-            self.on_idle();
+            if self.has_failed_write {
+                self.observed.on_busy(&self.core.status(), self.hard, self.settled());
+            } else {
+                self.on_idle();
+            }
             if has_delivered || !self.deliver_inputs() {
                 return;
             }
@@ -229,8 +234,12 @@ impl Host {
     /// Passes up to one batch of queued inputs to the core, and returns whether there were any.
     fn deliver_inputs(&mut self) -> bool {
         let count = self.batch.min(self.inbox.len());
+        if count > 0 {
+            self.inbox.begin_batch();
+        }
+
         for _ in 0..count {
-            let Some(arrival) = self.inbox.pop_front() else { break };
+            let Some(arrival) = self.inbox.pop() else { break };
             self.core.set_time(self.now);
             self.deliver(arrival);
         }
@@ -343,7 +352,14 @@ impl Host {
             self.observed.on_vote_saved(self.hard);
         }
 
-        let (after, entries) = log.unwrap_or_else(|| (self.log.last().index, Vec::new()));
+        let (mut after, mut entries) = log.unwrap_or_else(|| (self.log.last().index, Vec::new()));
+        if self.has_failed_write {
+            // The repetition of a failed write must not count as a truncation.
+            let is_known = |entry: &&Entry| self.log.get(entry.position.index) == Some(entry);
+            let known = entries.iter().take_while(is_known).count();
+            after = after.plus(entries.drain(..known).count() as u64);
+        }
+
         let checked = self.log.check(after, &entries);
         if let Err(reason) = checked.and_then(|()| self.members.append(after, &entries)) {
             self.halt(reason);
@@ -351,7 +367,8 @@ impl Host {
         }
 
         let truncate_from = self.log.append(after, &entries);
-        if !has_hard_state && truncate_from.is_none() && entries.is_empty() {
+        let is_empty = !has_hard_state && truncate_from.is_none() && entries.is_empty();
+        if is_empty && !self.has_failed_write {
             return;
         }
         if truncate_from.is_some() || !entries.is_empty() {
@@ -393,7 +410,22 @@ impl Host {
         self.log_from = Some(self.log_from.map_or(from, |old| old.min(from)));
     }
 
+    pub(super) fn on_write_failed(&mut self, write: u64) {
+        self.inbox.resume_batch();
+        self.core.set_time(self.now);
+        if !self.core.save_failed() {
+            self.halt(format!("write {write} failed"));
+            return;
+        }
+
+        self.writing = false;
+        self.has_failed_write = true;
+        self.installing = None;
+        self.todo.clear();
+    }
+
     pub(super) fn on_persisted(&mut self) {
+        self.inbox.resume_batch();
         self.writing = false;
         self.durable = self.log.last().index;
         if let Some(meta) = self.installing.take() {

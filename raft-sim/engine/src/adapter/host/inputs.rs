@@ -9,7 +9,8 @@ use raft_core::{LogIndex, NodeId};
 
 use super::{
     Message,
-    hosted::{Arrival, Host, Hosted, NO_IMPLEMENTATION},
+    hosted::{Host, Hosted, NO_IMPLEMENTATION},
+    inbox::Arrival,
 };
 use crate::{
     digest::Digest,
@@ -30,7 +31,7 @@ impl Host {
         }
 
         self.last_ticket += 1;
-        self.inbox.push_back(arrival(self.last_ticket));
+        self.inbox.push(arrival(self.last_ticket));
         Answer::Accepted(self.last_ticket)
     }
 
@@ -40,11 +41,11 @@ impl Host {
             Input::Tick => {
                 if self.timer_at.is_some_and(|timer_at| timer_at <= self.now) {
                     self.timer_at = None;
-                    self.inbox.push_back(Arrival::Timeout);
+                    self.inbox.push(Arrival::Timeout);
                 }
             }
             Input::Receive { from, message } => {
-                self.inbox.push_back(Arrival::Message { from, message });
+                self.inbox.push(Arrival::Message { from, message });
             }
             Input::Propose(command) | Input::ProposeWith(command, _) => {
                 answer = Some(self.admit(|ticket| Arrival::Propose { ticket, command }));
@@ -59,7 +60,7 @@ impl Host {
                 answer = Some(self.admit(|ticket| Arrival::Read { ticket }));
             }
             Input::Persisted(_) => self.on_persisted(),
-            Input::PersistFailed(write) => self.halt(format!("write {write} failed")),
+            Input::PersistFailed(write) => self.on_write_failed(write),
             Input::Applied(upto) => self.applied = self.applied.max(upto),
             Input::SnapshotTaken { digest, size_bytes, .. } => self.on_taken(digest, size_bytes),
             Input::SnapshotFailed { .. } => self.pending_snapshot = None,
@@ -67,7 +68,7 @@ impl Host {
                 if self.observed.is_leader()
                     && let Some(voters) = operation.voters_after(&self.observed.view.voters)
                 {
-                    self.inbox.push_back(Arrival::Reconfigure { voters });
+                    self.inbox.push(Arrival::Reconfigure { voters });
                     // The id 0 announces that no result will be reported.
                     answer = Some(Answer::Accepted(0));
                 }
@@ -132,6 +133,7 @@ impl Process for Hosted {
     fn step(&mut self, now: Ns, input: Input<Self>) -> Stepped {
         let Some(host) = Rc::get_mut(&mut self.0) else { return Stepped::default() };
         host.now = host.now.max(now);
+        host.inbox.begin_step();
         let answer = if host.halted { None } else { host.step(input) };
         host.run();
         Stepped { answer, ..Stepped::default() }

@@ -44,6 +44,7 @@
 
 mod apply;
 mod hosted;
+mod inbox;
 mod inputs;
 mod log;
 mod members;
@@ -58,6 +59,7 @@ pub use crate::process::{Claim, Entry, Liberties, MessageKind, MessageLabel, Pee
 use crate::{process::Kind, schedule::plan::Plan, units::Ns};
 pub use bytes::Bytes;
 pub use hosted::Hosted;
+pub(crate) use inbox::Handled;
 pub use message::{Body, Message};
 pub use raft_core::{LogIndex, LogPosition, NodeId, Role, Term};
 pub use work::{Save, Snapshot, Wait, Work};
@@ -124,7 +126,8 @@ pub trait Raft: 'static {
         let _ = now;
     }
 
-    /// Handles a message from node `from`. Messages can be delayed, reordered, duplicated or lost.
+    /// Handles a message from node `from`. Messages can be delayed, reordered, duplicated or lost,
+    /// unless the library declares [`Liberties::ordered_links`].
     ///
     /// Ignore library errors that a merely late message can cause. Report an error that would stop
     /// a real server as [`Work::Halt`]. The simulator reports a panic as a failure.
@@ -173,6 +176,16 @@ pub trait Raft: 'static {
     /// and sets [`Liberties::members_only`].
     fn reconfigure(&mut self, voters: &[NodeId]) {
         let _ = voters;
+    }
+
+    /// Reports that the latest [`Work::Save`] or [`Work::Install`] has failed. Returns whether the core
+    /// keeps running. The default implementation stops the node.
+    ///
+    /// The host discards the work that waited for the write. The write may or may not be on the disk, so
+    /// the core may repeat it, but must neither rely on it nor undo it. All later writes fail too, until
+    /// the simulator restarts the node.
+    fn save_failed(&mut self) -> bool {
+        false
     }
 
     /// Appends the core's pending work to `work` in execution order, or nothing if the core is

@@ -5,7 +5,8 @@ use raft_core::{LogIndex, SnapshotMeta};
 
 use super::{
     Snapshot, Work,
-    hosted::{Arrival, Host},
+    hosted::Host,
+    inbox::Arrival,
     members::{Members, configuration},
 };
 use crate::process::{Effect, Publish};
@@ -66,7 +67,7 @@ impl Host {
         // Ignore this snapshot if a newer one arrived from the leader in the meantime.
         if meta.index() > self.snapshot_index {
             self.snapshot_index = meta.index();
-            self.inbox.push_back(Arrival::SnapshotTaken(snapshot_of(&meta)));
+            self.inbox.push(Arrival::SnapshotTaken(snapshot_of(&meta)));
         }
     }
 }

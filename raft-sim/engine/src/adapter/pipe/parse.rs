@@ -202,6 +202,8 @@ pub(super) struct Greeting {
     pub(super) version: String,
     pub(super) promises: Promises,
     pub(super) liberties: Liberties,
+    /// Whether the process understands the request `save-failed`.
+    pub(super) handles_failed_saves: bool,
 }
 
 pub(super) fn handshake(fields: &mut Fields) -> Parsed<Greeting> {
@@ -217,6 +219,7 @@ pub(super) fn handshake(fields: &mut Fields) -> Parsed<Greeting> {
     Ok(Greeting {
         promises: promises_named(&promises)?,
         liberties: liberties_named(&liberties)?,
+        handles_failed_saves: fields.optional("handles_failed_saves", boolean)?.unwrap_or(false),
         version: fields.optional("version", text)?.unwrap_or_default(),
         name: fields.get("name", text)?,
     })
@@ -254,6 +257,8 @@ fn liberties_named(names: &[String]) -> Parsed<Liberties> {
             "drops-conflicting-log" => liberties.drops_conflicting_log = true,
             "ballots" => liberties.ballots = true,
             "inherits-commit" => liberties.inherits_commit = true,
+            "ordered-links" => liberties.ordered_links = true,
+            "reads-unsynced" => liberties.reads_unsynced = true,
             _ => return Err(unknown_name(name)),
         }
     }

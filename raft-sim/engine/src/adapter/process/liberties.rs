@@ -75,6 +75,14 @@ pub struct Liberties {
     /// The system consists of tasks that the simulator cannot look into. A message may wait inside the
     /// node for any time, and the process implements [`Process::wake`] and [`Process::notice`].
     pub runs_tasks: bool,
+    /// The system needs links that behave like TCP. The messages of a link arrive in order and at most
+    /// once, and a restart of either node discards those in flight. Messages can still be lost, because
+    /// connections break.
+    pub ordered_links: bool,
+    /// The storage does not sync when it is opened. After a kill, the node reads its unfinished writes
+    /// back, but a power loss discards them until the node has completed another write. This deviation
+    /// adds a fault, and relaxes no check.
+    pub reads_unsynced: bool,
 }
 
 /// A description of one of the systems that a process type implements.
@@ -97,5 +105,11 @@ impl Kind {
     #[must_use]
     pub fn of<P: Process>(variant: u8) -> Self {
         Self { variant, promises: P::promises(), liberties: Liberties::default(), maker: None }
+    }
+
+    /// Returns whether the system is a library behind an adapter. Unlike `raft-core`, it need not halt
+    /// or complete its requests after a failed write.
+    pub(crate) const fn is_adapter(&self) -> bool {
+        self.maker.is_some()
     }
 }

@@ -38,7 +38,7 @@ pub use self::{
 };
 pub use crate::subject::Topic;
 use crate::{
-    process::EntryId, schedule::Operation, subject::Subject, units::Ns, workload::kv::Call,
+    host::Handled, process::EntryId, schedule::Operation, subject::Subject, units::Ns, workload::kv::Call,
 };
 
 /// The field of a trace line that holds its evidence: a string with one JSON object per line. A
@@ -79,6 +79,10 @@ pub enum Evidence {
     Sent { n: u64, peer: u64, message: Message },
     /// The node receives a message from `peer`.
     Received { n: u64, peer: u64, message: Message },
+    /// A node that queues its inputs works on `input`, which may have arrived in an earlier event.
+    Handles { n: u64, input: Queued },
+    /// A power loss discards writes that the node had read back after a kill, and has never synced.
+    UnsyncedLost { n: u64 },
     /// An operator makes a request.
     Request { n: u64, what: Operation },
     /// The node receives another input, which `text` describes as a predicate.
@@ -114,6 +118,33 @@ pub enum Evidence {
     Overdue(Overdue),
     /// The run ended at `t`. Only the last line has this fact.
     End { t: Ns },
+}
+
+/// An input that can wait in the queue of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Queued {
+    Message { peer: u64, message: Message },
+    Timeout,
+    Proposal,
+    Read,
+    SnapshotTaken,
+    Reconfiguration,
+}
+
+impl From<Handled> for Queued {
+    fn from(input: Handled) -> Self {
+        match input {
+            Handled::Message { from, label } => {
+                Self::Message { peer: from.0, message: messages::of_label(&label) }
+            }
+            Handled::Timeout => Self::Timeout,
+            Handled::Proposal => Self::Proposal,
+            Handled::Read => Self::Read,
+            Handled::SnapshotTaken => Self::SnapshotTaken,
+            Handled::Reconfiguration => Self::Reconfiguration,
+        }
+    }
 }
 
 /// The last entry from before the start of a group, such as the end of a restored backup. The

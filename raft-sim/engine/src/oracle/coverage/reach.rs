@@ -325,6 +325,7 @@ impl Point {
             Self::CommitBlockedByPriorTerm => liberties.whole_appends || liberties.hides_progress,
             Self::AppendRefused => liberties.hides_progress,
             Self::VoteSplit => liberties.ballots,
+            Self::DuplicateCrossedTerms | Self::MessageOutlivedSender => liberties.ordered_links,
             // Tasks may report every lost proposal as unknown.
             Self::ProposalSuperseded => liberties.runs_tasks,
             _ => false,

@@ -268,6 +268,14 @@ impl Oracles {
         }
     }
 
+    /// Records that a power loss takes the disk of `node` back to `hard`, because the later writes were
+    /// never synced. The run fails only if the node has relied on them.
+    pub(crate) fn on_unsynced_lost(&mut self, node: NodeId, hard: HardRecord) {
+        let slot = self.mirrors.slot(node);
+        self.mirrors.note_hard(slot, hard);
+        self.vote.forget(slot);
+    }
+
     fn on_boot(
         &mut self,
         at: Ns,

@@ -45,6 +45,14 @@ pub(crate) struct Write<A> {
     pub(crate) snapshot: Option<SnapshotWrite>,
     /// Whether the write has completed. Earlier writes may still be in flight.
     pub(crate) complete: bool,
+    /// Whether the write has failed, so that it never completes.
+    has_failed: bool,
+}
+
+impl<A> Write<A> {
+    const fn is_in_flight(&self) -> bool {
+        !self.complete && !self.has_failed
+    }
 }
 
 /// The part of a write that publishes a snapshot.
@@ -105,6 +113,8 @@ pub(crate) struct Disk<A> {
     /// Counts operations with the same kind and range since the node started, to give each a unique
     /// identity.
     pub(crate) nth: Nth,
+    /// The contents to which a power loss returns, if a kill has left writes that are not synced.
+    synced: Option<Box<crash::Synced>>,
     /// Empty buffers for [`Write::ids`], which save an allocation for each write.
     spare_ids: Vec<Vec<EntryId>>,
 }
@@ -124,6 +134,7 @@ impl<A: Copy> Disk<A> {
             submitted_last: LogIndex::ZERO,
             last_completion: 0,
             nth: Nth::default(),
+            synced: None,
             spare_ids: Vec::new(),
         }
     }
@@ -197,6 +208,7 @@ impl<A: Copy> Disk<A> {
             ids,
             snapshot,
             complete: false,
+            has_failed: false,
         });
         Ok(())
     }
@@ -245,16 +257,28 @@ impl<A: Copy> Disk<A> {
         Ok(last)
     }
 
-    /// Returns whether write `sequence` has been submitted and has not completed.
+    /// Returns whether write `sequence` has been submitted, and has neither completed nor failed.
     pub(crate) fn is_pending(&self, sequence: u64) -> bool {
         let first = self.pending.front().map_or(u64::MAX, |write| write.sequence);
         let at = sequence.checked_sub(first).and_then(|at| usize::try_from(at).ok());
-        at.and_then(|at| self.pending.get(at)).is_some_and(|write| !write.complete)
+        at.and_then(|at| self.pending.get(at)).is_some_and(Write::is_in_flight)
     }
 
     /// Returns the sequence numbers of the incomplete writes, in order.
     pub(crate) fn incomplete(&self) -> impl Iterator<Item = u64> {
-        self.pending.iter().filter(|write| !write.complete).map(|write| write.sequence)
+        self.pending.iter().filter(|write| write.is_in_flight()).map(|write| write.sequence)
+    }
+
+    /// Marks write `sequence` as failed, and returns the process's identifier for it.
+    pub(crate) fn fail(&mut self, sequence: u64) -> Option<A> {
+        let write = self.pending.iter_mut().find(|write| write.sequence == sequence)?;
+        write.has_failed = true;
+        Some(write.ack)
+    }
+
+    /// Returns the number of writes that have failed since the node started.
+    pub(crate) fn failures(&self) -> usize {
+        self.pending.iter().filter(|write| write.has_failed).count()
     }
 
     /// Marks write `sequence` as complete. Returns `None` if the write is not queued.

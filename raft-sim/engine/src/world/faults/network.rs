@@ -8,7 +8,8 @@ use crate::{
     explain::evidence::Evidence,
     oracle::{Fact, Observation, coverage::Point},
     process::{Input, MessageKind, erased::AnyMessage},
-    schedule::MessageId,
+    schedule::{MessageId, plan::AxisId},
+    units::Ns,
     world::{
         Event, World, event::Flight, evidence::describe, faults::control::Link, net::link::Passage,
         queue::Class,
@@ -154,7 +155,11 @@ impl World<'_> {
         }
 
         let id = MessageId { from, to, kind: kind.0, term: term.0, first, last, nth };
-        let fate = self.fates.message(&id, self.watch.now);
+        let mut fate = self.fates.message(&id, self.watch.now);
+        if self.streams.is_some() {
+            fate.copies = 0;
+            fate.axes &= !(1 << AxisId::Duplicate as u32);
+        }
         self.faults.count_each(fate.axes);
         // A lost message occupies its link too.
         let Some(wide) = self.net.wide_delay(n, target, payload_bytes, self.watch.now) else {
@@ -183,8 +188,28 @@ impl World<'_> {
             copy.copy = true;
             self.push(at, Class::Network, link, number, event(copy));
         }
-        let at = start.saturating_add(fate.delay_ns);
-        self.push(at, Class::Network, link, number, event(flight));
+
+        let mut at = start.saturating_add(fate.delay_ns);
+        if let Some(streams) = &mut self.streams {
+            at = streams.arrival(&flight, start, at);
+        }
+        self.push_flight(at, flight, event);
+    }
+
+    /// Queues the arrival of `flight` as an `event`. On ordered links, simultaneous arrivals keep the
+    /// order of sending.
+    fn push_flight<M>(&mut self, at: Ns, flight: Flight<M>, event: impl Fn(Flight<M>) -> Event) {
+        if self.streams.is_some() {
+            // The queue ignores the lowest byte of a tie-breaker.
+            self.queue.push(at, Class::Network, flight.number << 8, event(flight));
+        } else {
+            self.push(at, Class::Network, flight.link(), flight.number, event(flight));
+        }
+    }
+
+    /// Records that `flight` reaches its receiver. Returns `false` if an ordered link cannot deliver it.
+    pub(super) fn passes_stream<M>(&mut self, flight: &Flight<M>) -> bool {
+        self.streams.as_mut().is_none_or(|streams| streams.deliver(flight))
     }
 
     /// Returns the message if its link lets it through now and the receiver is running. A message
@@ -202,9 +227,9 @@ impl World<'_> {
             Passage::Open => self.paused_until(n),
         };
         if let Some(at) = delayed_until {
-            self.push(at, Class::Network, flight.link(), flight.number, event(flight));
+            self.push_flight(at, flight, event);
             return None;
         }
-        self.hosts[n].process.is_some().then_some(flight)
+        (self.hosts[n].process.is_some() && self.passes_stream(&flight)).then_some(flight)
     }
 }

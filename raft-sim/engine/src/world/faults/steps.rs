@@ -87,6 +87,10 @@ impl World<'_> {
         let Some(flight) = self.manual.select_message(link, kind, sent, again) else {
             return false;
         };
+        if !self.passes_stream(&flight) {
+            return false;
+        }
+
         self.receive(flight);
         true
     }

@@ -327,19 +327,30 @@ impl World<'_> {
         self.phases.request_goal_check();
 
         if again_after > 0 && self.phases.in_chaos() {
-            let boot = self.hosts[n].boot;
-            let at = self.watch.now.saturating_add(again_after);
-            let event = Event::KillAgain { node, boot, down };
-            self.push(at, Class::World, u64::from(node), 2, event);
+            self.kill_later(n, again_after, down);
         }
         true
     }
 
-    /// Kills a node again shortly after its restart, and schedules its next boot.
+    /// Schedules the end of the current boot of node `n` after `delay`. The node stays down for `down`.
+    pub(crate) fn kill_later(&mut self, n: usize, delay: Ns, down: Ns) {
+        let event = Event::KillAgain { node: n as u8, boot: self.hosts[n].boot, down };
+        self.push(self.watch.now.saturating_add(delay), Class::World, n as u64, 2, event);
+    }
+
+    /// Kills a node, and schedules its next boot. The node loses power instead if its disk holds writes
+    /// that have failed or were never synced.
     pub(crate) fn on_kill_again(&mut self, node: u8, boot: u64, down: Ns) -> bool {
         let n = usize::from(node);
         if !self.phases.in_chaos() || !self.is_current_boot(n, boot) {
             return false;
+        }
+
+        let host = &self.hosts[n];
+        if host.disk.has_unsynced() || host.disk.failures() > 0 {
+            let fault = Fault::PowerLoss { nodes: vec![host.id.0], down_ns: vec![down] };
+            self.inject(&TimedFault { id: 0, at_ns: self.watch.now, fault });
+            return true;
         }
 
         self.begin("kill-again", n);

@@ -144,7 +144,7 @@ impl World<'_> {
 
     /// Delivers copies of some of the messages that node `n` has received earlier.
     fn replay_old_messages(&mut self, n: usize) {
-        let copies = self.old_messages.of(n);
+        let copies = if self.streams.is_some() { Vec::new() } else { self.old_messages.of(n) };
         self.count_fault(AxisId::Duplicate, !copies.is_empty());
 
         for (nth, mut flight) in copies.into_iter().enumerate() {

@@ -6,6 +6,7 @@
 
 pub(crate) mod link;
 pub mod partition;
+pub(crate) mod streams;
 pub(crate) mod wide;
 
 use link::{Links, Passage};

@@ -3,6 +3,7 @@
 use raft_core::Incarnation;
 
 use crate::{
+    explain::evidence::Evidence,
     layer::WRAPPER_BYTES_MAX,
     oracle::{Fact, Observation},
     process::{Changed, Start, Stepped},
@@ -47,6 +48,7 @@ impl Host {
         self.paused_until = 0;
         self.disabled = false;
         self.write_fails = false;
+        self.expected_halt = None;
         self.timer.cancel();
     }
 }
@@ -57,6 +59,9 @@ impl World<'_> {
         self.report(n, Fact::Starting);
         self.hosts[n].begin_boot();
         self.net.forget_similar(n);
+        if let Some(streams) = &mut self.streams {
+            streams.restart(n, self.net.sent());
+        }
 
         let booted = self.process_from_disk(n);
         let shadow = if self.hosts[n].shadowed { self.process_from_disk(n).ok() } else { None };
@@ -134,6 +139,15 @@ impl World<'_> {
         } else {
             unfinished
         };
+        if !power_loss && self.kind.liberties.reads_unsynced {
+            host.disk.leave_unsynced();
+        } else if power_loss && keep == 0 && host.disk.lose_unsynced() {
+            self.watch.oracles.on_unsynced_lost(host.id, host.disk.image.hard);
+            self.watch.record_evidence(|| [Evidence::UnsyncedLost { n: host.id.0 }]);
+        } else if power_loss {
+            // The writes that survive follow the unsynced ones, which therefore survive too.
+            host.disk.sync();
+        }
         while let Some(write) = self.hosts[n].disk.next_survivor(&mut keep) {
             self.publish(n, write);
         }

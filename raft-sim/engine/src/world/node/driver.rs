@@ -8,9 +8,13 @@ use raft_core::{DisableReason, Role};
 use crate::{
     oracle::{Fact, Observation, coverage::Point},
     process::{Input, erased::Erased},
-    schedule::{Expectation, Operation, driver::ROOMY, strike::Demand},
+    schedule::{Expectation, Operation, driver::ROOMY, plan::AxisId, strike::Demand},
     world::World,
 };
+
+/// The number of failed writes after which a node is restarted at once. A library that retries without
+/// a pause would otherwise use up the events of the run.
+const FAILURES_MAX: usize = 16;
 
 /// The reason for which the simulator makes a node with an intact disk halt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +31,10 @@ impl World<'_> {
     /// responsible operator would not make it.
     pub(crate) fn resolve_operation(&self, n: usize, operation: &Operation) -> Option<Operation> {
         match operation {
+            // A failed write ends in a power loss, which a library may be unable to survive.
+            Operation::FailWrite if self.kind.is_adapter() => {
+                self.schedule.plan.has(AxisId::PowerLoss).then_some(Operation::FailWrite)
+            }
             Operation::Capacity { .. } | Operation::FailWrite | Operation::Shutdown
                 if !self.kind.promises.operable =>
             {
@@ -86,12 +94,24 @@ impl World<'_> {
         self.watch.see(Observation::Met { mark });
     }
 
-    /// Reports the write `sequence` of node `n` as failed, which must halt the node.
+    /// Reports the write `sequence` of node `n` as failed. `raft-core` must halt. A library behind an
+    /// adapter may keep running, with a disk on which every write fails, until its power is cycled.
     pub(crate) fn fail_write(&mut self, n: usize, sequence: u64) {
-        let write = self.hosts[n].disk.pending.iter().find(|write| write.sequence == sequence);
-        if let Some(ack) = write.map(|write| write.ack) {
+        let Some(ack) = self.hosts[n].disk.fail(sequence) else { return };
+        if !self.kind.is_adapter() {
             self.halt(n, HaltReason::WriteFailed, Input::PersistFailed(ack));
+            return;
         }
+
+        let election = self.schedule.plan.knobs.election_ns;
+        match self.hosts[n].disk.failures() {
+            1 => self.kill_later(n, election, election),
+            FAILURES_MAX => self.kill_later(n, 0, election),
+            _ => {}
+        }
+        self.hosts[n].expected_halt = Some(HaltReason::WriteFailed);
+        self.step(n, Input::PersistFailed(ack), None);
+        self.watch.see(Observation::Met { mark: Point::WriteFailed });
     }
 
     /// Updates the host's state and the coverage after node `n` has accepted the operator request
@@ -156,8 +176,12 @@ impl World<'_> {
     }
 
     /// Heals the driver faults of node `n`: its writes succeed, its store has space, and it is
-    /// enabled.
+    /// enabled. A node whose writes have failed loses power, because only a restart repairs it.
     pub(crate) fn heal_driver_faults(&mut self, n: usize) {
+        if self.hosts[n].disk.failures() > 0 {
+            self.crash(n, true);
+        }
+
         let host = &mut self.hosts[n];
         let was_full = host.capacity < ROOMY;
         let was_disabled = host.disabled

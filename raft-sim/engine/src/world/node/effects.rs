@@ -153,12 +153,12 @@ impl World<'_> {
     /// Stops node `n`, which has halted, and restarts it after an election timeout.
     fn on_halted(&mut self, n: usize, why: &str) {
         let reason = self.hosts[n].expected_halt.take();
-        if reason.is_some() {
-            let applying = self.hosts[n].proposals_in_apply_queue();
-            self.report(n, Fact::Halted { applying });
-        } else {
+        if reason.is_none() {
             let node = self.hosts[n].id;
             self.watch.see(Observation::Stopped { node, why });
+        } else if !self.kind.is_adapter() {
+            let applying = self.hosts[n].proposals_in_apply_queue();
+            self.report(n, Fact::Halted { applying });
         }
 
         // Treat a failed write like a power loss, because it is unknown which of the

@@ -88,7 +88,7 @@ pub(crate) struct Host {
     pub(crate) disabled: bool,
     /// Whether the node's next write fails.
     pub(crate) write_fails: bool,
-    /// The reason for which the node is expected to halt in the current step, if any.
+    /// The reason for which the node is expected or allowed to halt, if any.
     pub(crate) expected_halt: Option<HaltReason>,
     pub(crate) apply_queue: VecDeque<ApplyWork>,
     pub(crate) applying: bool,

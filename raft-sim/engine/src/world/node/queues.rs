@@ -149,6 +149,7 @@ impl World<'_> {
         }
         self.watch.digest.word(sequence);
         while let Some(write) = self.hosts[n].disk.next_durable() {
+            self.hosts[n].disk.sync();
             self.publish(n, write);
         }
         self.try_replanning();

@@ -178,7 +178,7 @@ pub(super) fn check_command(
         Action::Boot { changes, .. } if !operable && changes.life.is_some() => {
             lacks("incarnations")
         }
-        Action::FailWrite { .. } if !operable => lacks("failed writes"),
+        Action::FailWrite { .. } if !operable && !kind.is_adapter() => lacks("failed writes"),
         Action::Take { fails: true, .. } if liberties.runs_tasks => lacks("failed snapshots"),
         Action::Fault { kind, fields }
             if !operable && script_fields::fault(kind, fields).is_ok_and(needs_operator) =>

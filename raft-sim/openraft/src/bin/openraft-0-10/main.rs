@@ -110,7 +110,9 @@ impl AsyncRaft for Openraft {
     fn status(&self) -> Status {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        if let Err(error) = &metrics.running_state {
+        if let Err(error) = &metrics.running_state
+            && !self.store.has_failed()
+        {
             panic!("openraft has stopped: {error}");
         }
 

@@ -45,8 +45,7 @@ impl RaftLogStorage<Types> for Disk {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<()> {
-        self.0.save_vote(types::vote_state(*vote)).await;
-        Ok(())
+        self.0.result_of(self.0.save_vote(types::vote_state(*vote))).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<()> {
@@ -60,16 +59,13 @@ impl RaftLogStorage<Types> for Disk {
         callback: IOFlushed<Types>,
     ) -> Result<()> {
         let write = self.0.append(entries.into_iter().map(types::encode));
-        tokio::spawn(async {
-            write.await;
-            callback.io_completed(Ok(()));
-        });
+        let store = self.0.clone();
+        tokio::spawn(async move { callback.io_completed(store.result_of(write).await) });
         Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<()> {
-        self.0.truncate_after(last.map_or(0, |id| id.index)).await;
-        Ok(())
+        self.0.result_of(self.0.truncate_after(last.map_or(0, |id| id.index))).await
     }
 
     async fn purge(&mut self, last: LogId) -> Result<()> {

@@ -95,7 +95,9 @@ impl<const HAS_CAREFUL_STORE: bool> AsyncRaft for Openraft<HAS_CAREFUL_STORE> {
     fn status(&self) -> Status {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
-        if let Err(error) = &metrics.running_state {
+        if let Err(error) = &metrics.running_state
+            && !self.store.has_failed()
+        {
             panic!("openraft has stopped: {error}");
         }
 

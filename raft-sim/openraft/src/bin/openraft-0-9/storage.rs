@@ -81,10 +81,8 @@ impl RaftLogStorage<Types> for Disk {
         callback: LogFlushed<Types>,
     ) -> Result<()> {
         let write = self.store.append(entries.into_iter().map(types::encode));
-        tokio::spawn(async {
-            write.await;
-            callback.log_io_completed(Ok(()));
-        });
+        let store = self.store.clone();
+        tokio::spawn(async move { callback.log_io_completed(store.result_of(write).await) });
         Ok(())
     }
 
