@@ -3,6 +3,8 @@
 //! The result is plain data and contains everything that a fuzz campaign, report or test needs, so
 //! the simulated cluster can be dropped as soon as the run ends.
 
+use core::ops::Range;
+
 use raft_json::{Map, Value};
 use serde::{Deserialize, Serialize};
 
@@ -162,6 +164,10 @@ pub struct FatesMet {
     pub listed: u64,
 }
 
+/// The kind of the first line of a trace that starts in the middle of its run. The line stands for all
+/// earlier events.
+pub const WINDOW_START: &str = "window";
+
 /// One line of a trace, which records one event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Line {
@@ -214,8 +220,11 @@ pub struct RunOptions {
     /// Whether to record every exceptional message and disk outcome, such as a drop or a stall, in
     /// [`RunOutcome::materialised`].
     pub materialise: bool,
-    /// Whether to record a trace of all events.
+    /// Whether to record a trace.
     pub trace: bool,
+    /// The numbers of the events that the trace records, by default all. A trace that omits the first
+    /// events starts with a line of the kind [`WINDOW_START`].
+    pub trace_events: Range<u64>,
     /// The sampling rate of the determinism check: one node in this many gets a shadow instance,
     /// which receives the same inputs and must produce the same outputs. 0 disables the check.
     pub shadow_one_in: u64,
@@ -232,6 +241,7 @@ impl Default for RunOptions {
             without: Vec::new(),
             materialise: false,
             trace: false,
+            trace_events: 0..u64::MAX,
             shadow_one_in: 50,
             oracles: OracleLevel::All,
             look_at: None,

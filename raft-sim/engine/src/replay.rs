@@ -77,8 +77,8 @@ pub fn replay_trace(
     options: &RunOptions,
 ) -> Result<Replayed, ReplayError> {
     let schedule = trace.header.schedule.as_ref().ok_or(ReplayError::NoSchedule)?;
-    let options = RunOptions { trace: true, ..options.clone() };
-    compare(trace, system.without_rules(trace.later_rules()).run(schedule, &options))
+    let options = RunOptions { trace: true, trace_events: trace.events(), ..options.clone() };
+    compare(trace, system.without_rules(trace.header.later_rules()).run(schedule, &options))
 }
 
 /// Compares `outcome` with `trace` event by event. `outcome` must come from a run that recorded a

@@ -12,6 +12,19 @@ pub type Ns = u64;
 #[serde(transparent)]
 pub struct Chance(pub u32);
 
+/// Formats a point in simulated time, precisely enough to order the steps of a run, for example
+/// `20.812345 s`. The first millisecond has nanoseconds if it needs them, because a script can be that
+/// short.
+#[must_use]
+pub fn instant(ns: Ns) -> String {
+    let (seconds, fraction) = (ns / 1_000_000_000, ns % 1_000_000_000);
+    if ns < 1_000_000 && !ns.is_multiple_of(1_000) {
+        format!("{seconds}.{fraction:09} s")
+    } else {
+        format!("{seconds}.{:06} s", fraction / 1_000)
+    }
+}
+
 /// Formats a duration for display, for example `40 µs`, `0.4 ms`, `312 ms`, `20.8 s` or
 /// `2 min 5 s`.
 #[must_use]

@@ -36,7 +36,7 @@ pub(super) fn run(systems: &[System], args: &ReplayArgs, event: u64) -> Result<E
     };
 
     let without = resolve::rules(&args.without_oracle)?;
-    let subject = subject::stored(systems, file, args.system.as_deref(), without)?;
+    let subject = subject::stored(systems, file, args.system.as_deref(), &without)?;
     let Subject { system, schedule, options, name } = &subject;
 
     let traced = RunOptions { trace: true, ..options.clone() };

@@ -81,7 +81,7 @@ fn compare(left: &Trace, right: &Trace) -> Result<Exit, CliError> {
     let mut text = format!(
         "The runs match for {}, up to {}. {difference}.\n",
         words::count(place as u64, "event"),
-        words::time(divergence.t)
+        words::instant(divergence.t)
     );
     if let Some(in_digests) = in_digests.filter(|in_digests| in_digests.event < divergence.event) {
         let event = in_digests.event;
@@ -168,5 +168,5 @@ fn read(
     }
 
     let without = resolve::rules(&args.without_oracle)?;
-    Ok(super::explain::traced(&subject::stored(systems, path, system, without)?))
+    Ok(super::explain::traced(&subject::stored(systems, path, system, &without)?))
 }

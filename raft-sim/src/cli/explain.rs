@@ -13,7 +13,7 @@ use crate::{
         print,
         subject::{self, RunFile, Subject},
     },
-    fuzz::watched,
+    fuzz::{watched, window},
     outcome::RunOptions,
     replay::ReplayError,
     story::{self, Detail},
@@ -39,7 +39,7 @@ pub(super) fn run(systems: &[System], args: &ExplainArgs) -> Result<Exit, CliErr
 }
 
 /// Returns the trace that the arguments select, either read from a file or recorded by running a
-/// schedule or seed.
+/// schedule or seed. A new trace of a long run has only its last events.
 ///
 /// # Errors
 /// Fails if an argument is invalid or the file cannot be read.
@@ -53,7 +53,14 @@ pub(super) fn trace_of(
     {
         return Ok(*trace);
     }
-    Ok(traced(&subject::find(systems, args, plan)?))
+
+    let Subject { system, schedule, options, .. } = subject::find(systems, args, plan)?;
+    let mut outcome = window::last(&system, &schedule, &options).outcome;
+    // Move the lines, because a copy would double the memory.
+    let lines = core::mem::take(&mut outcome.trace);
+    let mut trace = Trace::of_run(&system, &schedule, &options, &outcome);
+    trace.footer.lines = lines.len() as u64;
+    Ok(Trace { lines, ..trace })
 }
 
 /// Runs `subject` and returns its trace. If the system panics or hangs, the trace ends at that

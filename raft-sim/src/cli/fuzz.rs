@@ -271,6 +271,11 @@ impl Watch for Reporter<'_> {
         self.print(&finding.announcement(&self.report.program));
     }
 
+    fn repeated(&mut self, finding: &Finding, earlier: &Finding) {
+        let (rule, id, earlier) = (finding.rule_id(), finding.fingerprint, earlier.fingerprint);
+        self.print(&format!("ALSO {rule} [{id}] has the same cause as [{earlier}]\n"));
+    }
+
     fn shrinking(&mut self, so_far: &crate::fuzz::shrink::Shrunk) {
         self.progress.shrinking(so_far);
     }

@@ -11,6 +11,7 @@ use crate::{
         print, resolve,
         subject::{self, Subject},
     },
+    fuzz::{watched, window},
     story,
     system::System,
     trace::record::Trace,
@@ -35,7 +36,7 @@ pub(super) fn run(systems: &[System], args: &ReplayArgs) -> Result<Exit, CliErro
 
     let from = args.from.as_deref().map(|text| resolve::duration_of("--from", text)).transpose()?;
     let without = resolve::rules(&args.without_oracle)?;
-    let mut subject = subject::stored(systems, file, args.system.as_deref(), without)?;
+    let mut subject = subject::stored(systems, file, args.system.as_deref(), &without)?;
 
     let nodes = u64::from(subject.schedule.plan.nodes());
     if let Some(node) = args.node.filter(|node| !(1..=nodes).contains(node)) {
@@ -79,11 +80,11 @@ pub(super) fn run(systems: &[System], args: &ReplayArgs) -> Result<Exit, CliErro
     Ok(Exit::Clean)
 }
 
-/// Runs `subject`, and returns its trace and the number of the last event to show. With `--node` or
-/// `--until`, that event has the debug output of the nodes.
+/// Runs `subject`, and returns the number of the last event to show, and a window of the trace that ends
+/// there. With `--node` or `--until`, that event has the debug output of the nodes.
 fn trace_until(subject: &mut Subject, args: &ReplayArgs) -> Result<(Trace, u64), CliError> {
-    let mut trace = super::explain::traced(subject);
-    let last = trace.lines.last().map_or(0, |line| line.i);
+    let Subject { system, schedule, options, .. } = &*subject;
+    let last = watched::execute(system, schedule, options).outcome.stats.events.saturating_sub(1);
     let until = args.until.unwrap_or(last);
     if until > last {
         return Err(CliError::BadValue {
@@ -93,12 +94,13 @@ fn trace_until(subject: &mut Subject, args: &ReplayArgs) -> Result<(Trace, u64),
         });
     }
 
+    // Run again, because the debug output of a process can be captured only during the run.
     if args.node.is_some() || args.until.is_some() {
-        // Run again, because the debug output of a process can be captured only during the run.
         subject.options.look_at = Some(until);
-        trace = super::explain::traced(subject);
     }
-    Ok((trace, until))
+    // The line of an event is complete only when the next one begins.
+    subject.options.trace_events = until.saturating_sub(window::EVENTS)..until + 2;
+    Ok((super::explain::traced(subject), until))
 }
 
 /// Formats the output of `node` in `debug`, the field of a trace line that holds that of all nodes.

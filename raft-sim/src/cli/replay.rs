@@ -19,13 +19,14 @@ use crate::{
         exit::Exit,
         interrupt::Interrupt,
         print, resolve,
-        subject::{self, RunFile},
+        subject::{self, RunFile, UNSHRUNK_FILE},
     },
     fuzz::{
         divergence, fingerprint,
         guard::Crash,
         trial,
         watched::{self, WatchedRun},
+        window,
     },
     oracle::Rule,
     outcome::{RunOptions, RunOutcome, Verdict},
@@ -39,10 +40,6 @@ use crate::{
         spelling,
     },
 };
-
-/// The file that holds a finding's schedule before shrinking. Once the bug is fixed, it is the most
-/// demanding of the finding's files.
-const UNSHRUNK_FILE: &str = "drawn.json";
 
 /// The result of replaying one file.
 struct ReplayResult {
@@ -223,7 +220,7 @@ fn replay(
     let trace = match subject::read(path)? {
         RunFile::Schedule(schedule, hand_written) => {
             subject::warn_of_misspellings(path, &schedule);
-            let options = RunOptions { without: without.to_vec(), ..RunOptions::default() };
+            let options = subject::options_of_schedule(path, without);
             let replay = Replay::new(systems, args, *schedule, options)?;
             return Ok(replay.schedule(path, hand_written));
         }
@@ -235,7 +232,9 @@ fn replay(
         .schedule
         .clone()
         .ok_or_else(|| malformed(ReplayError::NoSchedule.to_string()))?;
-    Replay::new(systems, args, schedule, subject::options_of(&trace, without))?.trace(path, &trace)
+    let options =
+        RunOptions { trace_events: trace.events(), ..subject::options_of(&trace.header, without) };
+    Replay::new(systems, args, schedule, options)?.trace(path, &trace)
 }
 
 struct Replay<'a> {
@@ -262,7 +261,14 @@ impl<'a> Replay<'a> {
     }
 
     fn schedule(&self, path: &Path, hand_written: Option<HandWritten>) -> ReplayResult {
-        let (mut replayed, first) = self.summarize(path, self.run());
+        // The ID of a failure and the check of a hand-written schedule need the whole trace.
+        let mut run = window::first(&self.system, &self.schedule, &self.options);
+        let has_passed = super::run::exit_of(&run.outcome.verdict) == Exit::Clean;
+        if !window::fits(&run.outcome) && (!has_passed || hand_written.is_some()) {
+            run = self.run();
+        }
+
+        let (mut replayed, first) = self.summarize(path, run);
         let unknown = unknown_kinds(&self.schedule);
         if unknown > 0 {
             replayed.append(&format!(

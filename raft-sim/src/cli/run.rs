@@ -16,8 +16,9 @@ use crate::{
         finding,
         guard::Crash,
         watched::{self, WatchedRun},
+        window,
     },
-    outcome::{RunOptions, RunOutcome, Verdict},
+    outcome::{Line, RunOptions, RunOutcome, Verdict},
     random::token::SeedToken,
     schedule::Schedule,
     story,
@@ -49,7 +50,7 @@ pub(super) fn run(systems: &[System], args: &RunArgs) -> Result<Exit, CliError> 
 /// A finished run, with the options and the schedule that repeat it.
 pub(super) struct FinishedRun {
     pub(super) outcome: Box<RunOutcome>,
-    options: RunOptions,
+    pub(super) options: RunOptions,
     schedule: Schedule,
 }
 
@@ -64,13 +65,14 @@ pub(super) fn simulate(
         files::can_be_folder(out)?;
     }
 
+    let is_shown = !args.output.quiet || args.out.is_some();
     let options = RunOptions {
         without: resolve::rules(&args.plan.without_oracle)?,
-        trace: true,
-        materialise: true,
+        materialise: is_shown,
         ..RunOptions::default()
     };
-    let WatchedRun { outcome, crash } = watched::execute(system, schedule, &options);
+    let execute = if is_shown || schedule.has_script() { window::last } else { watched::execute };
+    let WatchedRun { outcome, crash } = execute(system, schedule, &options);
     if let Some(crash) = &crash {
         report_crash(crash, name)?;
     }
@@ -84,15 +86,19 @@ pub(super) fn simulate(
             print::result(&story::words::printable(&text))?;
         }
     } else {
-        let mut text = String::new();
         if args.verbose {
-            for line in &outcome.trace {
-                text.push_str(&story::event(line));
-                text.push('\n');
+            let print = |line: &Line| {
+                print::human(&story::words::printable(&story::event(line)), args.output.json)
+            };
+            if window::fits(&outcome) {
+                outcome.trace.iter().try_for_each(print)?;
+            } else {
+                window::stream(system, schedule, &options).try_for_each(|line| print(&line))?;
             }
         }
+
         let width = print::width(stdout().is_terminal());
-        text.push_str(&story::lines::wrapped(&story::tell(saved, &outcome), width));
+        let text = story::lines::wrapped(&story::tell(saved, &outcome), width);
         let text = story::words::printable(text.trim_end());
         print::human(&text, args.output.json)?;
     }

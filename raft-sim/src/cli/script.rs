@@ -2,7 +2,7 @@
 
 mod comparison;
 
-use std::path::Path;
+use std::{borrow::Cow, path::Path};
 
 use raft_cluster::script::Scenario;
 use raft_json::{Value, json};
@@ -17,9 +17,9 @@ use crate::{
     fuzz::{
         recipe::Setting,
         scripted::{self, ScriptedRun},
-        watched,
+        window,
     },
-    outcome::{RunOptions, RunOutcome, Verdict},
+    outcome::{Line, RunOptions, RunOutcome, Verdict},
     script::output,
     story::{self, words::printable},
     system::System,
@@ -63,14 +63,27 @@ impl LoadedScript {
 
     /// Runs the script with all oracles, and prints nothing.
     fn rehearse(&self, system: &System) -> Box<RunOutcome> {
-        let options = RunOptions { trace: true, ..RunOptions::default() };
-        watched::execute(system, &self.run.schedule, &options).outcome
+        window::first(system, &self.run.schedule, &RunOptions::default()).outcome
+    }
+
+    /// Returns the trace lines that show the commands of the run with `options` and `outcome`.
+    fn transcript<'a>(
+        &self,
+        system: &System,
+        options: &RunOptions,
+        outcome: &'a RunOutcome,
+    ) -> Cow<'a, [Line]> {
+        if window::fits(outcome) {
+            return Cow::Borrowed(&outcome.trace);
+        }
+        window::stream(system, &self.run.schedule, options).filter(output::is_of_command).collect()
     }
 
     /// Describes the first command that turns out to need the test runner.
     fn unsimulated(&self, system: &System) -> Option<String> {
         let outcome = self.rehearse(system);
-        let performed = output::performed(&self.run.scenario, &outcome.trace);
+        let lines = self.transcript(system, &RunOptions::default(), &outcome);
+        let performed = output::performed(&self.run.scenario, &lines);
         performed.iter().find(|done| done.is_unsimulated)?.failed.map(str::to_owned)
     }
 }
@@ -116,7 +129,8 @@ pub(super) fn starting_point(path: &Path, system: &System) -> Result<String, Cli
     }
 
     let outcome = script.rehearse(system);
-    let performed = output::performed(scenario, &outcome.trace);
+    let lines = script.transcript(system, &RunOptions::default(), &outcome);
+    let performed = output::performed(scenario, &lines);
     if let Some(why) = performed.iter().find_map(|done| done.failed) {
         return Err(malformed(path, why));
     }
@@ -196,7 +210,8 @@ impl Job<'_> {
             run::simulate(&self.system, schedule, self.args, &self.path.to_string_lossy())?;
 
         let verdict = &finished.outcome.verdict;
-        let performed = output::performed(scenario, &finished.outcome.trace);
+        let lines = script.transcript(&self.system, &finished.options, &finished.outcome);
+        let performed = output::performed(scenario, &lines);
         let comparison = Comparison::of_run(&self.system, script, verdict, &performed, self.bless)?;
 
         let failed = performed.iter().filter_map(|done| done.failed).collect();

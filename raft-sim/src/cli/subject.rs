@@ -1,7 +1,8 @@
 //! Selects the run on which a command operates: a stored schedule, a stored trace, or a seed.
 
 use std::{
-    fs,
+    fs::{self, File},
+    io::{BufRead, BufReader},
     path::{Path, PathBuf},
 };
 
@@ -18,16 +19,24 @@ use crate::{
     outcome::RunOptions,
     replay::ReplayError,
     schedule::Schedule,
-    story::words,
+    story::{self, rules, words},
     system::System,
     trace::{
-        document::read_schedule, error::Problem, hand_written::HandWritten, read::read_trace,
-        record::Trace, spelling,
+        document::read_schedule,
+        error::Problem,
+        hand_written::HandWritten,
+        read::{read_first_line, read_trace},
+        record::{Header, Trace},
+        spelling,
     },
 };
 
 /// The name of the schedule file in a run's directory.
 const SCHEDULE: &str = "schedule.json";
+/// The file that holds a finding's schedule before shrinking. Once the bug is fixed, it is the most
+/// demanding of the finding's files.
+pub(super) const UNSHRUNK_FILE: &str = "drawn.json";
+const TRACE: &str = "trace.jsonl";
 /// The maximum number of directory levels searched for the saved files of a failing run.
 const DEPTH_MAX: usize = 2;
 /// The maximum number of findings listed when a directory contains several.
@@ -109,16 +118,41 @@ fn warn(path: &Path, warnings: &[String]) {
     }
 }
 
-/// Returns the options that repeat the run of `trace`, with the rules in `without` disabled as well.
-pub(super) fn options_of(trace: &Trace, without: &[Rule]) -> RunOptions {
-    let flags = &trace.header.flags;
-    let ids = flags.get("without").and_then(Value::as_array).into_iter().flatten();
-    let disabled: Vec<Rule> = ids.filter_map(|id| Rule::from_id(id.as_str()?)).collect();
+/// Returns the options with which the schedule at `path` was saved, with the rules in `without` disabled
+/// as well. The trace in the directory of a run records them.
+pub(super) fn options_of_schedule(path: &Path, without: &[Rule]) -> RunOptions {
+    let is_of_run = path.ends_with(SCHEDULE) || path.ends_with(UNSHRUNK_FILE);
+    let Some(header) = read_header(&path.with_file_name(TRACE)).filter(|_| is_of_run) else {
+        return RunOptions { without: without.to_vec(), ..RunOptions::default() };
+    };
 
+    let mut inherited = disabled_in(&header);
+    inherited.retain(|rule| !without.contains(rule));
+    if !inherited.is_empty() {
+        let flags = Rule::disabling_flags(&inherited);
+        print::note(&format!("raft-sim: `{}` runs with{flags}, as it was saved", path.display()));
+    }
+    options_of(&header, without)
+}
+
+/// Returns the header of the trace at `path`, unless that is missing or unreadable.
+fn read_header(path: &Path) -> Option<Header> {
+    let line = BufReader::new(File::open(path).ok()?).lines().next()?.ok()?;
+    read_first_line(&line).ok()
+}
+
+fn disabled_in(header: &Header) -> Vec<Rule> {
+    let ids = header.flags.get("without").and_then(Value::as_array).into_iter().flatten();
+    ids.filter_map(|id| Rule::from_id(id.as_str()?)).collect()
+}
+
+/// Returns the options that repeat the run of a trace, with the rules in `without` disabled as well.
+pub(super) fn options_of(header: &Header, without: &[Rule]) -> RunOptions {
     let default = RunOptions::default();
     RunOptions {
-        without: [&disabled, trace.later_rules(), without].concat(),
-        shadow_one_in: flags
+        without: [&disabled_in(header), header.later_rules(), without].concat(),
+        shadow_one_in: header
+            .flags
             .get("shadow_one_in")
             .and_then(Value::as_u64)
             .unwrap_or(default.shadow_one_in),
@@ -169,7 +203,7 @@ pub(super) fn find(
                     .to_owned(),
         });
     }
-    stored(systems, path, plan.system.as_deref(), without)
+    stored(systems, path, plan.system.as_deref(), &without)
 }
 
 /// Loads the run stored at `path`. It uses `system` if given, and otherwise the system named in the
@@ -181,7 +215,7 @@ pub(super) fn stored(
     systems: &[System],
     path: &Path,
     system: Option<&str>,
-    without: Vec<Rule>,
+    without: &[Rule],
 ) -> Result<Subject, CliError> {
     let path = if path.is_dir() { only_run_in(path)? } else { path.to_path_buf() };
     let (schedule, options) = load(&path, without)?;
@@ -229,23 +263,23 @@ fn find_runs(directory: &Path, depth: usize, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// Formats a list item with a finding's directory and the violation named in its `story.txt`.
+/// Formats a list item with a finding's directory and the rule that its trace has broken.
 fn describe_finding(run: &Path) -> String {
-    let story = fs::read_to_string(run.join("story.txt")).unwrap_or_default();
-    let broken = story.lines().find_map(|line| line.strip_prefix("BROKEN: "));
-    let broken = broken.map(|rule| format!("  {rule}")).unwrap_or_default();
+    let trace = fs::read(run.join(TRACE)).ok().and_then(|bytes| read_trace(&bytes).ok());
+    let rule = trace.as_ref().and_then(story::broken_rule);
+    let broken = rule.map_or_default(|rule| format!("  {}.", rules::describe(rule).broken));
     words::printable(&format!("\n  {}{broken}", run.display()))
 }
 
 /// Returns the schedule in the file at `path`, with the options that repeat its run.
-fn load(path: &Path, without: Vec<Rule>) -> Result<(Schedule, RunOptions), CliError> {
+fn load(path: &Path, without: &[Rule]) -> Result<(Schedule, RunOptions), CliError> {
     match read(path)? {
         RunFile::Schedule(schedule, _) => {
             warn_of_misspellings(path, &schedule);
-            Ok((*schedule, RunOptions { without, ..RunOptions::default() }))
+            Ok((*schedule, options_of_schedule(path, without)))
         }
         RunFile::Trace(trace) => {
-            let options = options_of(&trace, &without);
+            let options = options_of(&trace.header, without);
             let schedule = trace.header.schedule.ok_or_else(|| CliError::Malformed {
                 path: path.to_path_buf(),
                 why: ReplayError::NoSchedule.to_string(),

@@ -92,7 +92,11 @@ pub(super) fn discover(
 
     let (finding, outcome) =
         finding::confirm(system, options, failure, seed, token, &campaign.findings_folder);
-    watch.found(&finding);
+    let fingerprint = finding.fingerprint;
+    result.findings.add(finding.clone());
+    if result.findings.earlier_with_same_cause(fingerprint).is_none() {
+        watch.found(&finding);
+    }
 
     let directory = finding.folder();
     let saved_schedule = finding::saved_schedule(failure);
@@ -120,7 +124,11 @@ pub(super) fn discover(
         result.findings.add_beside(finding.fingerprint, related);
         story = Some(format!("{}\n\n{}", shrunk.told(), shrunk_story.unwrap_or_default()));
     }
-    watch.written(&finding, &story.unwrap_or_default());
+
+    match result.findings.earlier_with_same_cause(fingerprint) {
+        Some(earlier) => watch.repeated(&finding, earlier),
+        None => watch.written(&finding, &story.unwrap_or_default()),
+    }
 
     if let Some(why) = writer.into_error() {
         place::release(&directory);
@@ -131,6 +139,5 @@ pub(super) fn discover(
     if finding.is_unreproduced() {
         result.unconfirmed += 1;
     }
-    result.findings.add(finding);
     Ok(())
 }

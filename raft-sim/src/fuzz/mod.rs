@@ -59,8 +59,8 @@ use divergence::Divergence;
 use finding::{Finding, Findings};
 use gate::Vacuous;
 use known::Known;
-pub(crate) use pool::watched;
 use pool::{RunStatus, StopReason};
+pub(crate) use pool::{watched, window};
 #[doc(hidden)]
 pub use raft_sim_engine::guard;
 use recipe::Recipe;
@@ -104,6 +104,9 @@ pub trait Watch {
     fn stop(&mut self) -> Option<Stop>;
     /// Reports a new finding. Called before its files are written, because writing may fail.
     fn found(&mut self, finding: &Finding);
+    /// Reports that a new finding has the same cause as the `earlier` one. Called in place of
+    /// [`written`](Self::written), and of [`found`](Self::found) if that is known before shrinking.
+    fn repeated(&mut self, _finding: &Finding, _earlier: &Finding) {}
     /// Reports the progress of shrinking a new finding. Called after each candidate.
     fn shrinking(&mut self, _so_far: &shrink::Shrunk) {}
     /// Reports that a new finding has been shrunk and its files have been written, if possible.

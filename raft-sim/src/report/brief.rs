@@ -1,7 +1,7 @@
 //! The short text summary of a fuzz campaign, written for first-time users.
 //!
-//! Failures come first, each with the command that reproduces it. A description of what was tested
-//! follows. [`super::text`] prints the full tables.
+//! A description of what was tested comes first. The failures follow, each with the command that
+//! reproduces it, so that they are the last lines in a terminal or a CI log. [`super::text`] prints the full tables.
 
 use core::fmt::Write;
 
@@ -63,8 +63,9 @@ pub fn of(report: &Report) -> String {
     let result = &report.result;
 
     let mut text = String::new();
-    failures(&mut text, report);
     statistics(&mut text, report);
+    line!(text);
+    failures(&mut text, report);
 
     let detail = match exit {
         Exit::Clean if result.findings.known().occurred().next().is_some() => {
@@ -75,8 +76,22 @@ pub fn of(report: &Report) -> String {
         _ => "",
     };
     let ending = report.ending();
-    line!(text, "\nResult: {}{detail}{ending}. Use --details for full statistics.", exit.name());
+    let last =
+        worst_finding(report).unwrap_or_else(|| ". Use --details for full statistics.".to_owned());
+    line!(text, "Result: {}{detail}{ending}{last}", exit.name());
     text
+}
+
+/// Returns the end of the result line, which names the rule and the file of the first finding.
+pub(super) fn worst_finding(report: &Report) -> Option<String> {
+    let findings = &report.result.findings;
+    let finding = findings.ranked_groups().first()?.first;
+
+    let file = match findings.unwritten(finding) {
+        Some(_) => "which could not be saved".to_owned(),
+        None => format!("saved as {}", finding.schedule_file.display()),
+    };
+    Some(format!(": {}, {file}", finding.rule_id()))
 }
 
 /// Formats how many runs of `group` violated its main invariant, and how many violated others.
@@ -104,7 +119,7 @@ fn failures(text: &mut String, report: &Report) {
     for group in findings.iter().take(shown) {
         let finding = group.first;
         line!(text, "BROKEN: {}.", headline(group, runs));
-        line!(text, "  {}: {}", finding.rule_id(), finding.reason);
+        line!(text, "  {} [{}]", finding.rule_id(), finding.fingerprint);
         if let Some(also) = group.told() {
             line!(text, "  {also}");
         }
@@ -326,16 +341,32 @@ fn corpus(text: &mut String, report: &Report) {
     }
 }
 
-/// Appends the number of runs that have hit each point with this `purpose`, if any have.
-fn runs_by_point(text: &mut String, summary: &Summary, heading: &str, purpose: Purpose) {
+/// Appends a row for each way in which the operator has helped or the faults have destroyed data, with
+/// its number of runs.
+fn runs_by_point(text: &mut String, summary: &Summary, mut heading: &str, purpose: Purpose) {
     let counts = Point::ALL.iter().zip(&summary.marks.hit);
-    let hit = counts.filter(|(point, runs)| point.has_purpose(purpose) && **runs > 0);
-    let parts: Vec<String> =
-        hit.map(|(point, runs)| format!("{} in {}", point.name(), grouped(*runs))).collect();
-
-    if !parts.is_empty() {
-        line!(text, "  {heading:<10} {} of {} runs", parts.join(", "), grouped(summary.runs));
+    for (point, runs) in counts.filter(|(point, runs)| point.has_purpose(purpose) && **runs > 0) {
+        let (runs, all) = (grouped(*runs), grouped(summary.runs));
+        line!(text, "  {heading:<10} in {runs} of {all} runs, {}", in_words(*point));
+        heading = "";
     }
+}
+
+/// Describes a point that counts help or lost data. None of them is a fault of the system.
+fn in_words(point: Point) -> String {
+    let words = match point {
+        Point::MajorityGivenUp => {
+            "the faults destroyed a majority, and the simulated operator forced a recovery"
+        }
+        Point::AcknowledgedWriteGivenUp => {
+            "the operator's forced recovery gave up acknowledged writes, as it may"
+        }
+        Point::LostQuorum => "the faults destroyed the disks of a quorum, which no Raft survives",
+        Point::LostInRollback => "a disk was rolled back before any leader could notice",
+        Point::LostGroup => "the faults destroyed a quorum of a group, and the operator deleted it",
+        _ => return format!("the simulated operator had to act: {}", point.name()),
+    };
+    words.to_owned()
 }
 
 /// Appends the number of coverage points reached, and the names of the first few that were missed.

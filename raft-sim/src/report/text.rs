@@ -236,5 +236,6 @@ fn findings_and_result(text: &mut String, report: &Report) {
     for shortfall in report.lacks() {
         line!(text, "\nINSUFFICIENT COVERAGE: {shortfall}");
     }
-    line!(text, "\nResult: {}{}", report.exit().name(), report.ending());
+    let worst = brief::worst_finding(report).unwrap_or_default();
+    line!(text, "\nResult: {}{}{worst}", report.exit().name(), report.ending());
 }

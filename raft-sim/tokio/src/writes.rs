@@ -50,7 +50,8 @@ impl Writes {
         let Some(caller) = write.caller.take() else { return };
         self.completed.push((id, caller));
 
-        while self.pending.front().is_some_and(|write| write.caller.is_none() && !write.has_failed) {
+        while self.pending.front().is_some_and(|write| write.caller.is_none() && !write.has_failed)
+        {
             self.pending.pop_front();
         }
 

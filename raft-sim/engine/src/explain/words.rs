@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use raft_json::Value;
 
-pub use crate::units::time;
+pub use crate::units::{instant, time};
 use crate::{
     explain::evidence::{Obstacle, plain},
     schedule::{

@@ -53,6 +53,12 @@ impl Chain {
         LogPosition::new(self.links.last().map_or(Term::ZERO, |link| link.term), self.last())
     }
 
+    /// Returns the terms in order, each with its number of entries.
+    pub(super) fn terms(&self) -> Vec<(u64, u64)> {
+        let runs = self.links.chunk_by(|link, next| link.term == next.term);
+        runs.map(|run| (run[0].term.0, run.len() as u64)).collect()
+    }
+
     /// Returns the entry at `index`, if there is one.
     pub(super) fn link(&self, index: LogIndex) -> Option<Link> {
         let at = index.0.checked_sub(1)?;

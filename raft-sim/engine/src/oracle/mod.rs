@@ -39,6 +39,7 @@ mod safety;
 pub mod servers;
 mod steps;
 mod strictness;
+mod summary;
 #[cfg(test)]
 mod testkit;
 mod topics;

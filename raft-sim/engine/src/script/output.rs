@@ -4,6 +4,8 @@
 //! implementation may send other messages and write other records, so only the output of `log`,
 //! `show`, `probe` and `leaders` is compared for it.
 
+use std::collections::BTreeSet;
+
 use raft_cluster::script::{Action, Command, Scenario, Step};
 use raft_json::Value;
 
@@ -34,6 +36,12 @@ impl Performed<'_> {
             _ => &[],
         }
     }
+}
+
+/// Returns whether [`performed`] reads `line`.
+pub fn is_of_command(line: &Line) -> bool {
+    let fields = ["printed", "failed", "unsimulated", "remark"];
+    line.ev == EVENT || fields.iter().any(|name| line.rest.contains_key(*name))
 }
 
 /// Finds the commands of `scenario` in the trace of its run.
@@ -78,34 +86,39 @@ pub fn compare_all(scenario: &Scenario, outputs: &[Vec<String>]) -> Vec<String> 
 /// Describes the first portable line in each block that differs from the expected output.
 /// Also returns the number of lines that were compared.
 pub fn compare_portable(scenario: &Scenario, performed: &[Performed<'_>]) -> (Vec<String>, usize) {
-    let mut differences = Vec::new();
-    let mut compared = 0;
-    for (block, (first, expected)) in scenario.expected().enumerate() {
-        let earlier = differences.len();
-        let mut next = 0;
-        for done in performed.iter().filter(|done| done.command.block == block) {
-            for line in done.portable() {
-                compared += 1;
-                let found = (next..expected.len()).find(|at| is_same_kind(&expected[*at], line));
-                // `show n1 commit` looks like the event `n1 commit=1`, so prefer an equal line.
-                let equal = (next..expected.len()).find(|at| expected[*at] == *line);
-                let at = if is_like_an_event(line) { equal.or(found) } else { found };
-                if let Some(at) = at {
-                    next = at + 1;
-                }
+    let expected: Vec<_> = scenario.expected().collect();
+    let blocks = performed.chunk_by(|done, next| done.command.block == next.command.block);
+    let differences = blocks.filter_map(|block| {
+        let (first, lines) = expected[block[0].command.block];
+        portable_difference(block, first, lines)
+    });
 
-                match at {
-                    Some(at) if expected[at] == *line => {}
-                    Some(at) => {
-                        differences.push(difference(first + at, expected.get(at), Some(line)))
-                    }
-                    None => differences.push(difference(done.command.line, None, Some(line))),
-                }
+    (differences.collect(), performed.iter().map(|done| done.portable().len()).sum())
+}
+
+/// Describes the first portable line of `block` that differs from the `expected` lines, which start at
+/// line `first` of the script.
+fn portable_difference(
+    block: &[Performed<'_>],
+    first: usize,
+    expected: &[String],
+) -> Option<String> {
+    let mut next = 0;
+    for done in block {
+        for line in done.portable() {
+            let similar = || (next..expected.len()).find(|at| is_same_kind(&expected[*at], line));
+            let equal = || (next..expected.len()).find(|at| expected[*at] == *line);
+            // `show n1 commit` looks like the event `n1 commit=1`, so prefer an equal line.
+            let found = if is_like_an_event(line) { equal().or_else(similar) } else { similar() };
+
+            match found {
+                Some(at) if expected[at] == *line => next = at + 1,
+                Some(at) => return Some(difference(first + at, expected.get(at), Some(line))),
+                None => return Some(difference(done.command.line, None, Some(line))),
             }
         }
-        differences.truncate(earlier + 1);
     }
-    (differences, compared)
+    None
 }
 
 /// Describes the first expected line in each block that looks portable, but was not printed there.
@@ -119,6 +132,7 @@ pub fn unprinted(scenario: &Scenario, performed: &[Performed<'_>]) -> Vec<String
 
     let mut differences = Vec::new();
     for ((first, expected), printed) in scenario.expected().zip(of_blocks(scenario, performed)) {
+        let printed = BTreeSet::from_iter(printed);
         let missing =
             expected.iter().position(|line| looks_portable(line) && !printed.contains(line));
         if let Some(at) = missing {

@@ -110,6 +110,15 @@ pub fn read_trace(bytes: &[u8]) -> Result<Trace, ReadError> {
     }
 }
 
+/// Parses the header at the start of a trace, without reading any event.
+///
+/// # Errors
+/// Returns a [`ReadError`] if `line` is not the first line of a trace.
+pub fn read_first_line(line: &str) -> Result<Header, ReadError> {
+    let line = line.trim_start_matches('\u{feff}').trim_end();
+    read_header(line, Position { line: 1, byte: 0 }, line.as_bytes())
+}
+
 /// Returns whether `text` is the footer, which is the only line that starts with the `end` field.
 fn is_footer(text: &str) -> bool {
     text.starts_with("{\"end\":")

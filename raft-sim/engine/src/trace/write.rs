@@ -3,13 +3,15 @@
 //! The rolling digest ties the lines to the run that produced them. The checksum `c` at the end of
 //! each line lets a reader detect and locate changes to the text.
 
+use core::ops::Range;
+
 use raft_json::{Map, Value, json};
 use serde::Serialize;
 
 use crate::{
     digest::{Digest, hex},
     oracle::{OracleLevel, Rule, coverage::Point},
-    outcome::{LinHow, Line, RunOptions, RunOutcome, RunStats, Verdict},
+    outcome::{LinHow, Line, RunOptions, RunOutcome, RunStats, Verdict, WINDOW_START},
     schedule::{Schedule, plan::AxisId},
     system::System,
     trace::{
@@ -28,12 +30,21 @@ impl From<&System> for SystemName {
 /// The flag in the header of a trace whose run was checked with [`Rule::OF_STEPS`].
 const STEP_RULES: &str = "step_rules";
 
-impl Trace {
+impl Header {
     /// Returns the rules that the writer of this trace did not know. A replay must not check them,
     /// because it would otherwise end before the recorded run did.
     #[doc(hidden)]
     pub fn later_rules(&self) -> &'static [Rule] {
-        if self.header.flags.contains_key(STEP_RULES) { &[] } else { &Rule::OF_STEPS }
+        if self.flags.contains_key(STEP_RULES) { &[] } else { &Rule::OF_STEPS }
+    }
+}
+
+impl Trace {
+    /// Returns the numbers of the events that a replay must record to be compared with this trace.
+    #[must_use]
+    pub fn events(&self) -> Range<u64> {
+        let omitted = self.lines.first().filter(|line| line.ev == WINDOW_START);
+        omitted.map_or(0, |line| line.i.saturating_add(1))..u64::MAX
     }
 
     /// Builds the trace of a finished run. `outcome` must have been recorded with

@@ -226,6 +226,7 @@ impl Watch {
             drops_conflicting_log: kind.liberties.drops_conflicting_log,
             merges_terms: kind.liberties.runs_tasks,
         };
+        self.deviations = declared;
         self.record_evidence(|| {
             (declared != Deviations::default()).then_some(Evidence::Deviations(declared))
         });

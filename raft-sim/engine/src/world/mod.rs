@@ -184,7 +184,7 @@ impl<'s> World<'s> {
         let nodes = hosts.len();
         let mixes_versions = kind.promises.operable && plan.versions != VersionPlan::default();
 
-        let mut watch = Watch::new(oracles, options.trace);
+        let mut watch = Watch::new(oracles, options.trace).within(options.trace_events.clone());
         watch.record_deviations(&kind);
 
         Self {

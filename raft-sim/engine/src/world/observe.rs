@@ -5,6 +5,7 @@
 
 mod position;
 mod views;
+mod window;
 
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ use views::{digest_changes, view_value};
 use super::evidence::Recorder;
 use crate::{
     digest::{Digest, hex},
-    explain::evidence::{self, Evidence, Obstacles},
+    explain::evidence::{self, Deviations, Evidence, Obstacles},
     oracle::{Broken, Check, Observation, Oracles, Rule, Violation, coverage::Point},
     outcome::{Line, Verdict},
     process::{Changed, NodeView},
@@ -63,6 +64,11 @@ pub struct Watch {
     /// subject that the trace needs, and remains after the verdict has taken `violation`.
     pub broken: Option<Box<Broken>>,
     trace: bool,
+    /// The number of events after which the trace starts or ends next.
+    next_switch: u64,
+    window_end: u64,
+    /// The deviations of the system, which a trace states at its start.
+    pub(super) deviations: Deviations,
     notes: Vec<Value>,
     recorder: Option<Box<Recorder>>,
     /// Whether the previous event still has to be added to the checkpoints and the trace.
@@ -91,6 +97,9 @@ impl Watch {
             violation: None,
             broken: None,
             trace,
+            next_switch: u64::MAX,
+            window_end: u64::MAX,
+            deviations: Deviations::default(),
             notes: Vec::new(),
             recorder: trace.then(Box::default),
             needs_flush: false,
@@ -130,6 +139,9 @@ impl Watch {
         self.events += 1;
         self.needs_flush = true;
         self.in_old_epoch = false;
+        if self.events == self.next_switch {
+            self.switch_trace();
+        }
     }
 
     /// Finalises the previous event by recording its digest checkpoint and its trace line.
@@ -144,8 +156,8 @@ impl Watch {
         }
 
         if self.trace {
-            let mut lines = self.place.lines();
-            if let Some(mut line) = lines.current.take() {
+            let current = self.place.lines().current.take();
+            if let Some(mut line) = current {
                 line.d = hex(self.digest.value());
                 if !self.notes.is_empty() {
                     let notes = core::mem::take(&mut self.notes);
@@ -154,7 +166,7 @@ impl Watch {
                 if let Some(facts) = self.recorder.as_mut().and_then(|recorder| recorder.take()) {
                     line.rest.insert(evidence::FIELD.to_owned(), facts);
                 }
-                lines.complete.push(line);
+                self.place.complete(line);
             }
         }
     }
@@ -252,6 +264,9 @@ impl Watch {
             _ => &mut self.oracles,
         };
         if let Err(broken) = check(oracles) {
+            if let Some(node) = broken.node {
+                self.record_evidence(|| [Evidence::Broken { n: node.0, rule: broken.rule }]);
+            }
             self.violation = Some(broken.violation(self.events, self.now));
             self.broken = Some(broken);
         }
@@ -327,12 +342,11 @@ impl Watch {
     /// Removes and returns the trace, which is empty if tracing was disabled.
     pub fn take_trace(&mut self) -> Vec<Line> {
         self.recorder = None;
-        if !self.trace {
-            return Vec::new();
-        }
-        self.trace = false;
-
         let mut trace = self.place.take_trace();
+        if !core::mem::take(&mut self.trace) {
+            return trace;
+        }
+
         if let Some(last) = trace.last_mut() {
             evidence::append(&mut last.rest, &Evidence::End { t: self.now });
         }

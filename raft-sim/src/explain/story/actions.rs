@@ -16,7 +16,7 @@ use super::{
     clients::Clients,
     cluster::{self, Cluster, NodeNow},
     facts,
-    flaws::{Flaw, Step},
+    flaws::{self, Flaw, Step},
     knowledge::{Knowledge, Moment},
     notes,
     tag::Tag,
@@ -46,7 +46,7 @@ pub(super) enum Kind {
     Loss,
     /// A fault begins or ends, an operator acts, or a note has no kind of its own.
     Fault,
-    /// A script describes its next steps.
+    /// A script describes its next steps, or a trace starts in the middle of its run.
     Caption,
     /// Fault injection stops, and faults are healed.
     Heal,
@@ -80,6 +80,8 @@ pub(super) enum Kind {
     Delayed,
     /// The message, timer or completion that triggered the event.
     Cause,
+    /// A node works on an input from its queue.
+    Queued,
     /// A node sends a message.
     Send,
     /// An operator makes a request.
@@ -166,7 +168,10 @@ impl Action {
 
     /// Returns whether the action describes something that happens to its node.
     pub(super) const fn is_input(&self) -> bool {
-        matches!(self.kind, Kind::Cause | Kind::Delayed | Kind::Input | Kind::Request)
+        matches!(
+            self.kind,
+            Kind::Cause | Kind::Delayed | Kind::Queued | Kind::Input | Kind::Request
+        )
     }
 
     /// Returns whether the action describes a request from the operator's side.
@@ -248,11 +253,14 @@ impl<'a> Narrator<'a> {
         });
         self.sent = self.recorded_send(line, received).map(|sent| sent.position).or(matched_send);
 
-        let (inputs, outputs): (Vec<Action>, Vec<Action>) = self
-            .fact_actions(facts)
-            .partition(|action| matches!(action.kind, Kind::Input | Kind::Request));
-        let has_input =
-            inputs.iter().any(|action| action.node == line.n) && Event::of(line) != Event::Request;
+        let (inputs, outputs): (Vec<Action>, Vec<Action>) =
+            self.fact_actions(facts).partition(Action::is_input);
+        // A node with a queue asks for a tick to take its next input, so that tick is no timeout.
+        let replaces_cause = |action: &Action| match action.kind {
+            Kind::Queued => Event::of(line) == Event::Timer,
+            _ => Event::of(line) != Event::Request,
+        };
+        let has_input = inputs.iter().any(|action| action.node == line.n && replaces_cause(action));
 
         let mut actions = self.trigger(line, received);
         if has_input {
@@ -263,7 +271,9 @@ impl<'a> Narrator<'a> {
             let Some(now) = state_after(&self.cluster, line, n, &earlier.state) else { continue };
             let message = received.filter(|_| n == line.n);
             let is_snapshot = involves_snapshot(line, received, &actions);
-            actions.extend(self.state_changes(n, earlier, &now, message, is_snapshot));
+            if self.known.has_seen_step(n, earlier.state != *now, facts) {
+                actions.extend(self.state_changes(n, earlier, &now, message, is_snapshot));
+            }
 
             let passed = self.last_passed(n, &earlier.state, &now, &outputs);
             self.passed.insert(n, passed);
@@ -273,6 +283,7 @@ impl<'a> Narrator<'a> {
         actions.extend(status_changes.into_iter().chain(outputs));
         self.add_notes(line, facts, &mut actions);
         fold_rejections(&mut actions);
+        flaws::mark_broken_rule(facts, &mut actions);
 
         // A request that reaches a node is described as an input of that node.
         if actions.iter().any(|action| action.kind == Kind::Request) {
@@ -302,6 +313,7 @@ impl<'a> Narrator<'a> {
         let mut actions = Vec::new();
         for (at, fact) in facts {
             if let Evidence::Status { n, fields } = fact
+                && self.known.has_status(*n)
                 && (Event::of(line) != Event::Boot
                     || !self.known.field(*n, Field::Voters).is_empty())
             {
@@ -461,6 +473,10 @@ impl<'a> Narrator<'a> {
                 Topic::Snapshot,
                 "handles a write or timer of a snapshot transfer",
             ),
+            Event::WindowStart => {
+                let text = format!("the run is long, so its events up to {} are left out", line.i);
+                Action::new(Kind::Caption, Topic::Lifecycle, text)
+            }
             Event::Silent => return Vec::new(),
             Event::Chunk | Event::Other => {
                 let text = format!("handles the event: {}", line.ev.replace('-', " "));

@@ -33,7 +33,7 @@ fn describe_superseded(history: &History<'_>, op: u64) -> Option<String> {
     Some(format!(
         "n{n} had accepted operation {op}, and at {} reported that another entry had superseded it; \
          n{n} was {}, with commit index {}{}",
-        words::time(report.at),
+        words::instant(report.at),
         state.describe(),
         state.commit,
         describe_step(history, report),
@@ -64,7 +64,7 @@ fn describe_response(history: &History<'_>, op: u64, response: &Dated<u64>) -> S
     let state_of = |n: u64| history.state_before(n, response.position + 1);
     let own = state_of(n);
 
-    let mut text = format!("n{n} served operation {op} at {}", words::time(response.at));
+    let mut text = format!("n{n} served operation {op} at {}", words::instant(response.at));
     if own.role == Role::Down {
         return text;
     }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     Detail,
     actions::{Action, Kind},
+    cause::{self, Culprit},
     focus::Focus,
     mentions::nodes_in,
     stall::Stall,
@@ -64,6 +65,7 @@ pub(super) struct Criteria<'a> {
     pub(super) has_failed: bool,
     /// The event that revealed the failure, if that event is also a cause.
     pub(super) last: Option<usize>,
+    pub(super) culprit: Option<Culprit>,
     pub(super) stall: Option<&'a Stall>,
     pub(super) unfinished: &'a [Unfinished],
     pub(super) detail: Detail,
@@ -91,7 +93,8 @@ impl Criteria<'_> {
 
         let mut chosen: BTreeSet<usize> = ranks.iter().map(|rank| rank.at).collect();
         let important = ranks.iter().filter(|rank| rank.weight >= WITH_TRIGGER);
-        chosen.extend(important.flat_map(|rank| triggers(actions, rank.at)));
+        chosen.extend(important.flat_map(|rank| cause::inputs(actions, rank.at)));
+        chosen.extend(self.culprit.iter().flat_map(|step| cause::inputs(actions, step.action)));
         chosen.extend((0..actions.len()).filter(|at| actions[*at].kind == Kind::Caption));
         if first_flaw.is_none() {
             chosen.extend(self.last_steps(actions));
@@ -126,7 +129,7 @@ impl Criteria<'_> {
         }
 
         notable.truncate(LAST_EVENT_MAX);
-        notable.extend(triggers(actions, start));
+        notable.extend(cause::inputs(actions, start));
         notable
     }
 
@@ -167,7 +170,7 @@ impl Criteria<'_> {
             let is_change = |at: &usize| matches!(actions[*at].kind, Kind::State | Kind::StepDown);
             for n in self.focus.nodes.iter().take(2) {
                 for at in latest(*n).filter(is_change).take(2) {
-                    steps.extend(triggers(actions, at));
+                    steps.extend(cause::inputs(actions, at));
                     steps.push(at);
                 }
             }
@@ -311,7 +314,8 @@ impl Criteria<'_> {
             Kind::Client => 15,
             Kind::Follow => 10,
             Kind::Start => 7,
-            Kind::Input | Kind::Output | Kind::Send | Kind::Cause | Kind::Caption => 0,
+            Kind::Input | Kind::Output | Kind::Send | Kind::Cause | Kind::Queued => 0,
+            Kind::Caption => 0,
         };
         Relevance { weight, is_named: entry || operation || object }
     }
@@ -327,25 +331,4 @@ fn beginning(actions: &[Action], work: &Unfinished) -> Vec<usize> {
         action.node == work.node && !matches!(action.kind, Kind::Bookkeeping | Kind::Start)
     };
     event.filter(|at| is_shown(&actions[*at])).take(BEGINNING_MAX).collect()
-}
-
-/// Returns the input that triggered the action at index `at`. If that is the completion of a write,
-/// also returns the last message from the peer to which the node then replies.
-fn triggers(actions: &[Action], at: usize) -> Vec<usize> {
-    let Action { position, node, .. } = actions[at];
-    let event = actions.partition_point(|action| action.position < position)
-        ..actions.partition_point(|action| action.position <= position);
-    let is_input = |action: &Action| action.node == node && action.is_input();
-    let Some(trigger) = event.clone().find(|at| is_input(&actions[*at])) else { return Vec::new() };
-
-    let reply = actions[event].iter().find(|action| action.kind == Kind::Send && !action.led);
-    if actions[trigger].topic == Topic::Disk
-        && let Some(reply) = reply
-    {
-        let is_request = |action: &Action| is_input(action) && action.peer == reply.peer;
-        if let Some(request) = actions[..trigger].iter().rposition(is_request) {
-            return vec![request, trigger];
-        }
-    }
-    vec![trigger]
 }

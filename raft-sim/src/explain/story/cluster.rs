@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raft_json::Value;
 
+pub use super::logs::Log;
 use super::{
     actions::NO_NODE,
     logs::{self, Entries, ReceivedEntries},
@@ -33,9 +34,8 @@ pub struct NodeNow {
     pub vote: u64,
     /// The leader that the node knows, or 0 for none.
     pub leader: u64,
-    /// The term of each log entry, starting at index 1. The value is 0 if the trace does not reveal
-    /// the term.
-    pub log: Vec<u64>,
+    /// The terms of the entries in the node's log.
+    pub log: Log,
     /// The index up to which the log is durable.
     pub durable: u64,
     /// The commit index.
@@ -221,6 +221,14 @@ impl Cluster {
     fn apply_fact(&mut self, fact: &Evidence) {
         match fact {
             Evidence::Inherited(inherited) => self.inherited = *inherited,
+            Evidence::Present { n, is_up } => {
+                let node = self.nodes.entry(*n).or_default();
+                node.up = *is_up;
+                node.boots = 1;
+                if !is_up {
+                    "down".clone_into(&mut node.role);
+                }
+            }
             Evidence::View { n, view } => self.apply_view(*n, view),
             Evidence::Log { n, from, terms } => {
                 logs::replace(&mut self.nodes.entry(*n).or_default().log, *from, terms);
@@ -269,6 +277,7 @@ impl Cluster {
                 let key =
                     MessageKey { from: n, to, kind: kind.to_owned(), term: own.term, first, last };
                 let entries = match kind {
+                    _ if self.has_evidence => None,
                     "append" => Some(logs::entries_between(&own.log, first, last)),
                     // A snapshot covers all entries up to its last index.
                     "snapshot" | "install-meta" => Some(logs::entries_between(&own.log, 1, last)),
@@ -324,15 +333,15 @@ impl core::fmt::Display for Cluster {
 }
 
 /// Summarizes a log by term, for example `1-3 of term 1, 4 of term 7`.
-fn terms(log: &[u64]) -> String {
+fn terms(log: &Log) -> String {
     let mut parts = Vec::new();
     let mut first = 1;
-    for run in log.chunk_by(|term, next| term == next) {
-        let last = first + run.len() - 1;
+    for (term, count) in log.runs() {
+        let last = first + count - 1;
         let range = if first == last { first.to_string() } else { format!("{first}-{last}") };
-        parts.push(match run.first() {
-            None | Some(0) => format!("{range} of unknown terms"),
-            Some(term) => format!("{range} of term {term}"),
+        parts.push(match term {
+            0 => format!("{range} of unknown terms"),
+            term => format!("{range} of term {term}"),
         });
         first = last + 1;
     }

@@ -4,7 +4,7 @@
 //! triggered it. A reader can thus see which node was leader, which nodes were down or partitioned,
 //! and who sent what to whom.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_json::Value;
 
@@ -23,7 +23,7 @@ const SYMBOLS: &[(char, &str)] = &[
 ];
 
 /// The width of the timestamp and the gap after it, in characters.
-pub(super) const TIME_WIDTH: usize = 13;
+pub(super) const TIME_WIDTH: usize = 14;
 /// The minimum width that must remain for the sentence, in characters.
 const SENTENCE_WIDTH_MIN: usize = 30;
 /// The minimum width of a node's column, in characters.
@@ -50,7 +50,11 @@ struct Row {
 impl Columns {
     /// Builds the diagram for the events at the trace indexes `positions`, for lines of `line_width`
     /// characters. Returns `None` if too little room is left for the sentences.
-    pub(super) fn new(lines: &[Line], positions: &[usize], line_width: usize) -> Option<Self> {
+    pub(super) fn new(
+        lines: &[Line],
+        positions: &BTreeSet<usize>,
+        line_width: usize,
+    ) -> Option<Self> {
         let mut nodes: Vec<u64> = lines.iter().map(|line| line.n).filter(|n| *n > 0).collect();
         nodes.sort();
         nodes.dedup();

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use super::{
     Account, Detail, Failure, answers,
+    cause::{self, Culprit},
     choose::Criteria,
     conclusion::{self, Findings},
     describe_setup,
@@ -58,6 +59,7 @@ fn of_success<'a>(schedule: &Schedule, lines: &'a [Line], detail: Detail) -> Exp
         stall: None,
         unfinished: &[],
         last: None,
+        culprit: None,
         detail,
     };
     let sentences = sentences::compose(actions, &criteria.choose(actions), None);
@@ -67,8 +69,8 @@ fn of_success<'a>(schedule: &Schedule, lines: &'a [Line], detail: Detail) -> Exp
     let limit = if is_detailed { OUTAGES_OF_SUCCESS } else { OUTAGES_IF_SHORT };
 
     let mut conclusion = String::new();
-    if let Some(step) = conclusion::first_wrong_step(actions) {
-        sentences::add(&mut conclusion, &step);
+    if let Some(step) = actions.iter().find(|action| action.flaw.is_some()) {
+        sentences::add(&mut conclusion, &cause::first_wrong_step(step));
     }
     conclusion.push_str(&outage::describe(&history, outages.clone(), limit, None));
     if let Some(instability) = outage::instability(&history) {
@@ -131,12 +133,18 @@ fn of_failure<'a>(
     let is_late = failure.is_found_late();
     let last = if is_late { None } else { past.len().checked_sub(1) };
     let end = if is_late { actions.last().map(|action| action.at) } else { None };
+    // A stall is caused by a step that is missing, unless an earlier step was wrong.
+    let has_flaw = actions.iter().any(|action| action.flaw.is_some());
+    let is_overdue = !has_flaw && (stall.is_some() || !goal.is_empty());
+    let culprit = if is_overdue { None } else { Culprit::of(failure, &focus, &history) };
+
     let criteria = Criteria {
         focus: &focus,
         has_failed: true,
         stall: stall.as_ref(),
         unfinished: &unfinished,
         last,
+        culprit,
         detail,
     };
     let sentences = sentences::compose(actions, &criteria.choose(actions), end);
@@ -147,6 +155,7 @@ fn of_failure<'a>(
         stall: stall.as_ref(),
         unfinished: &unfinished,
         goal: &goal,
+        culprit,
         outages: &outages,
     };
     let mut conclusion = conclusion::of(failure, &findings, &history);

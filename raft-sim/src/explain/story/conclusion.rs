@@ -1,10 +1,11 @@
-//! Writes the end of an explanation: the broken rule, the first wrong step or the step that was
-//! due, and the state of the nodes involved.
+//! Writes the end of an explanation: the broken rule, the cause, and the state of the nodes
+//! involved.
 
 use super::{
     Failure,
-    actions::{Action, Narrator},
+    actions::Narrator,
     answers,
+    cause::Culprit,
     facts::is_routine,
     flaws::describe_end,
     focus::Focus,
@@ -13,7 +14,7 @@ use super::{
     mentions::nodes_in,
     outage::{Period, leaders},
     rules,
-    sentences::{add, add_part, with_subject},
+    sentences::{add, add_part},
     stall::Stall,
     unfinished::Unfinished,
     words,
@@ -34,7 +35,16 @@ pub(super) struct Findings<'a> {
     pub(super) unfinished: &'a [Unfinished],
     /// The goal that the simulator has waited for, or an empty string.
     pub(super) goal: &'a str,
+    /// The step that has caused the failure, unless the cause is a missing step.
+    pub(super) culprit: Option<Culprit>,
     pub(super) outages: &'a [Period],
+}
+
+impl Findings<'_> {
+    /// Returns the outage in which the run has ended, if there is one.
+    fn final_outage(&self) -> Option<&Period> {
+        self.outages.last().filter(|outage| !outage.is_over)
+    }
 }
 
 /// Returns the conclusion for `failure`, with which `history` ends.
@@ -63,13 +73,18 @@ pub(super) fn of(failure: &Failure, findings: &Findings<'_>, history: &History<'
     }
     parts.push(("Reply:", answers::describe(history, focus).join("\n")));
 
-    if let Some(step) = first_wrong_step(actions) {
-        parts.push(("Cause:", step + &harmful_step(actions, focus).unwrap_or_default()));
-    } else if narrator.known.is_present && focus.group.is_none() {
+    let cause = match (findings.culprit, stall) {
+        (Some(culprit), _) => culprit.describe(actions, focus),
+        (None, Some(stall)) => missing_step(stall, findings, history),
+        (None, None) if findings.goal.is_empty() => "No node has taken a step.".to_owned(),
+        (None, None) => findings.goal.to_owned(),
+    };
+    parts.push(("Cause:", cause));
+
+    let has_flaw = findings.culprit.is_some_and(|step| actions[step.action].flaw.is_some());
+    if !has_flaw && narrator.known.is_present && focus.group.is_none() {
         if let Some(stall) = stall {
             parts.extend(of_stall(failure, stall, findings, history));
-        } else {
-            parts.push(("Due:", findings.goal.to_owned()));
         }
         let states = focus.nodes.iter().take(STATES_MAX);
         let states: Vec<String> =
@@ -83,6 +98,21 @@ pub(super) fn of(failure: &Failure, findings: &Findings<'_>, history: &History<'
     text
 }
 
+/// Describes the step that was due, and has not happened.
+fn missing_step(stall: &Stall, findings: &Findings<'_>, history: &History<'_>) -> String {
+    let mut due = vec![findings.goal.to_owned(), stall.expected.clone()];
+    if let [leader, peer] = stall.nodes[..]
+        && !stall.is_leaderless
+        && findings.final_outage().is_none()
+    {
+        let replication = leaders::replication(history, leader, peer, history.timeline.end);
+        due.push(format!("- n{peer}: {replication}"));
+    }
+
+    due.retain(|line| !line.is_empty());
+    due.join("\n")
+}
+
 fn of_stall(
     failure: &Failure,
     stall: &Stall,
@@ -90,17 +120,8 @@ fn of_stall(
     history: &History<'_>,
 ) -> Vec<(&'static str, String)> {
     let end = history.timeline.end;
-    let final_outage = findings.outages.last().filter(|outage| !outage.is_over);
+    let final_outage = findings.final_outage();
     let is_in_outage = final_outage.is_some();
-
-    let mut due = vec![findings.goal.to_owned(), stall.expected.clone()];
-    if let [leader, peer] = stall.nodes[..]
-        && !stall.is_leaderless
-        && !is_in_outage
-    {
-        due.push(format!("- n{peer}: {}", leaders::replication(history, leader, peer, end)));
-    }
-    due.retain(|line| !line.is_empty());
 
     let mut stuck: Vec<String> = findings.unfinished.iter().map(|work| work.text.clone()).collect();
     let awaits_writes = matches!(failure.rule, Some(Rule::Live | Rule::ProgressUnderFaults));
@@ -110,7 +131,7 @@ fn of_stall(
         && *last < stall.since
     {
         let quiet = words::time(end.saturating_sub(*last));
-        stuck.push(format!("nothing is committed for {quiet} after {}", words::time(*last)));
+        stuck.push(format!("nothing is committed for {quiet} after {}", words::instant(*last)));
     }
 
     let since = final_outage.map_or(stall.since, |outage| outage.from.max(stall.since));
@@ -118,33 +139,12 @@ fn of_stall(
     let mut loops: Vec<_> = involved.flat_map(|n| ignored::inputs(history, *n, since)).collect();
     loops.extend(stall.loops(&history.actions, since));
     if !loops.is_empty() {
-        stuck.push(format!("from {} on, the nodes do this:", words::time(since)));
+        stuck.push(format!("from {} on, the nodes do this:", words::instant(since)));
         stuck.extend(loops.iter().map(|line| format!("- {line}")));
     }
 
     let fields = internals::describe(history, stall);
-    vec![("Due:", due.join("\n")), ("Stuck:", stuck.join("\n")), ("Debug:", fields.join("\n"))]
-}
-
-/// Describes the first of `actions` that Raft does not allow.
-pub(super) fn first_wrong_step(actions: &[Action]) -> Option<String> {
-    let first = actions.iter().find(|action| action.flaw.is_some())?;
-    let time = words::time(first.at);
-    let step = with_subject(first, &[first.node]);
-    Some(format!("The first step that Raft does not allow is at {time}: {step}."))
-}
-
-/// Describes the wrong step that affected an entry in `focus`, unless it is the first wrong step.
-fn harmful_step(actions: &[Action], focus: &Focus) -> Option<String> {
-    let mut wrong = actions.iter().filter(|action| action.flaw.is_some());
-    let first = wrong.next()?;
-    if focus.has_entry(first) {
-        return None;
-    }
-
-    let harmful = wrong.find(|action| focus.has_entry(action))?;
-    let step = with_subject(harmful, &[harmful.node]);
-    Some(format!("\nAnother such step is at {}: {step}.", words::time(harmful.at)))
+    vec![("Stuck:", stuck.join("\n")), ("Debug:", fields.join("\n"))]
 }
 
 /// Describes the final state of node `n`, leaving out routine parts that are not in `focus`.

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     explain::evidence::{
-        Evidence, Field, Meaning, Message, Topic, plain, status, steps::RELEASES_READ,
+        Evidence, Field, Meaning, Message, Queued, Topic, plain, status, steps::RELEASES_READ,
     },
     schedule::Operation,
     units::Ns,
@@ -183,9 +183,30 @@ pub(super) fn other(
             let action = Action::new(Kind::Output, *topic, plain::json(text) + &basis);
             (n, Action { peer, tag: Tag::of_output(text), ..action })
         }
+        Evidence::Handles { n, input } => (n, queued(input)),
+        Evidence::UnsyncedLost { n } => {
+            let text = "loses writes that it had read back after a kill, and never synced".into();
+            (n, Action::new(Kind::Fault, Topic::Disk, text))
+        }
         _ => return None,
     };
     Some(Action { node: *n, ..action })
+}
+
+/// Describes the work on an input that may have waited in the queue of its node.
+fn queued(input: &Queued) -> Action {
+    let (topic, input) = match input {
+        Queued::Message { peer, message } => {
+            let text = format!("handles from n{peer} (term {}): {}", message.term, message.text);
+            return message_action(Kind::Queued, *peer, message, text);
+        }
+        Queued::Timeout => (Topic::Election, "an expired timer"),
+        Queued::Proposal => (Topic::Client, "a proposal"),
+        Queued::Read => (Topic::Read, "a read"),
+        Queued::SnapshotTaken => (Topic::Snapshot, "a finished snapshot"),
+        Queued::Reconfiguration => (Topic::Membership, "a request to change the voters"),
+    };
+    Action::new(Kind::Queued, topic, format!("handles {input}"))
 }
 
 /// If `text` describes the release of a read by a leader, returns a clause on what the leader knew,
@@ -212,7 +233,7 @@ fn basis_of_read(
 /// Describes what the crash of node `n` lost, if it lost anything that it had in memory.
 pub(super) fn crash(n: u64, cluster: &Cluster, known: &Knowledge) -> Option<Action> {
     let node = cluster.nodes.get(&n)?;
-    let kept = logs::common_prefix_len(&node.log, known.disk(n)) as u64;
+    let kept = logs::common_prefix_len(&node.log, &known.disk(n)) as u64;
     let last = node.log.len() as u64;
 
     let mut lost = Vec::new();

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     explain::evidence::{self, Obstacle, Topic},
-    outcome::Line,
+    outcome::{Line, WINDOW_START},
     schedule::Fault,
     trace::note::reports_skipped_fault,
     units::Ns,
@@ -74,7 +74,8 @@ fn effects_in(lines: &[Line], timeline: &Timeline) -> Vec<Effect> {
         undescribed.chunk_by(|span, next| (span.first, span.from) == (next.first, next.from))
     {
         let Span { first, from, .. } = *spans[0];
-        let text = format!("{} {}", describe(spans).join(" and "), how_long(from, spans));
+        let still = if lines[first].ev == WINDOW_START { "an earlier fault lasts: " } else { "" };
+        let text = format!("{still}{} {}", describe(spans).join(" and "), how_long(from, spans));
         add(first, from, spans, text, false);
     }
 

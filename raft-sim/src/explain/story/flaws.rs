@@ -5,11 +5,21 @@
 //! of them stays silent if the trace does not reveal enough.
 
 use super::{
+    actions::{Action, Kind},
     cluster::{Cluster, NodeNow, Vote},
     knowledge::Knowledge,
     logs, words,
 };
-use crate::explain::evidence::{Field, Message};
+use crate::{
+    explain::evidence::{Evidence, Field, Message},
+    oracle::Rule,
+    units::Ns,
+};
+
+// The mistakes that an oracle reports too.
+const OUTDATED_VOTE: &str = "vote-for-outdated-log";
+const OLDER_COMMIT: &str = "commit-of-older-term";
+const NEEDLESS_TRUNCATION: &str = "truncation-without-conflict";
 
 /// A step that Raft does not allow.
 pub(super) struct Flaw {
@@ -21,6 +31,26 @@ pub(super) struct Flaw {
 
 fn flaw(name: &'static str, clause: String) -> Option<Flaw> {
     Some(Flaw { name, clause })
+}
+
+/// Marks the action that an oracle has forbidden in an event with these `facts`, unless the checks here
+/// have. An oracle knows more, for example which acknowledgements a leader has read.
+pub(super) fn mark_broken_rule(facts: &[(Ns, Evidence)], actions: &mut [Action]) {
+    for (_, fact) in facts {
+        let Evidence::Broken { n, rule } = *fact else { continue };
+        let (kind, name) = match rule {
+            Rule::VoteUpToDate => (Kind::Vote, OUTDATED_VOTE),
+            Rule::CommitOwnTerm => (Kind::Commit, OLDER_COMMIT),
+            Rule::TruncateOnConflict => (Kind::Truncate, NEEDLESS_TRUNCATION),
+            _ => continue,
+        };
+
+        let step = actions.iter_mut().rfind(|action| action.node == n && action.kind == kind);
+        if let Some(action) = step.filter(|action| action.flaw.is_none()) {
+            action.flaw = Some(name);
+            action.text.push_str(&format!(", against the rule {rule}"));
+        }
+    }
 }
 
 pub(super) fn is_majority(voters: &[Vec<u64>], nodes: &[u64]) -> bool {
@@ -58,7 +88,7 @@ pub(super) struct Step<'a> {
 
 impl Step<'_> {
     fn is_checkable(&self) -> bool {
-        self.known.is_present && !self.known.is_rewritten
+        self.known.has_all_of(self.now.term) && !self.known.is_rewritten
     }
 
     /// Returns whether `nodes` are a majority of the voters before or after the step, or the voters
@@ -96,14 +126,14 @@ impl Step<'_> {
             describe_end(theirs),
             describe_end(own)
         );
-        flaw("vote-for-outdated-log", clause)
+        flaw(OUTDATED_VOTE, clause)
     }
 
     /// Describes the votes with which the node became leader, and checks them.
     pub(super) fn election(&self) -> (String, Option<Flaw>) {
         let n = self.n;
         let term = self.now.term;
-        if !self.known.is_present {
+        if !self.known.has_all_of(term) {
             return (format!("wins term {term}"), None);
         }
         if self.known.deviations.resumes_term
@@ -189,7 +219,7 @@ impl Step<'_> {
                 ", but it is an entry of an older term: the leader of term {own} may count \
                  replicas only for an entry of its own term"
             );
-            flaw("commit-of-older-term", clause)
+            flaw(OLDER_COMMIT, clause)
         } else {
             None
         };
@@ -268,7 +298,7 @@ impl Step<'_> {
 
         let clause =
             format!(", although leader n{id} has the same entry {first}, so there is no conflict");
-        flaw("truncation-without-conflict", clause)
+        flaw(NEEDLESS_TRUNCATION, clause)
     }
 }
 
@@ -298,7 +328,7 @@ pub(super) fn claim(
     let is_over = node.term > message.term || known.leaders.range(message.term..).next().is_some();
     let may_ask = known.deviations.early_requests || (known.deviations.late_requests && is_over);
     match (message.kind.as_str(), message.entries) {
-        _ if known.is_rewritten => None,
+        _ if known.is_rewritten || !known.has_all_of(node.term) => None,
         ("vote-reply", _) if message.accepts == Some(true) => {
             vote(peer, "vote-before-write", "vote-without-write")
         }
@@ -320,8 +350,10 @@ pub(super) fn claim(
                 return None;
             }
 
-            let clause =
-                format!(", although its disk {}", describe_end(logs::last_position(known.disk(n))));
+            let clause = format!(
+                ", although its disk {}",
+                describe_end(logs::last_position(&known.disk(n)))
+            );
             flaw("acknowledgement-before-write", clause)
         }
         _ => None,

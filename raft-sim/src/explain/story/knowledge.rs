@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     cluster::{Cluster, Vote},
-    logs,
+    logs::{self, Log},
 };
 use crate::{
     explain::evidence::{Deviations, Evidence, Field, FieldValue, Meaning, Message, Topic},
@@ -35,8 +35,8 @@ pub(super) struct Knowledge {
     /// The named parts of each node's state.
     status: BTreeMap<u64, BTreeMap<String, FieldValue>>,
     /// The terms of the entries on each node's disk.
-    disks: BTreeMap<u64, Vec<u64>>,
-    /// The highest index that was ever durable, by node and term of the entry.
+    disks: BTreeMap<u64, Log>,
+    /// The highest index that was ever durable, by term of the entry and node.
     held: BTreeMap<(u64, u64), u64>,
     /// The votes that were ever durable. The candidate is 0 for a term that had no vote.
     durable_votes: BTreeSet<Vote>,
@@ -55,7 +55,12 @@ pub(super) struct Knowledge {
     /// When each node last received a response to an append.
     pub(super) last_response: BTreeMap<u64, Ns>,
     /// The terms of the entries that any node has committed, as first reported.
-    pub(super) committed: Vec<u64>,
+    pub(super) committed: Log,
+    /// The nodes that have shown no change of their own since the trace has started in the middle of its
+    /// run. The state with which they started lacks some parts, such as the leader.
+    unseen: BTreeSet<u64>,
+    /// The lowest term whose events are all in the trace.
+    first_whole_term: u64,
 }
 
 impl Knowledge {
@@ -64,6 +69,9 @@ impl Knowledge {
         self.is_present = true;
         match fact {
             Evidence::Deviations(declared) => self.deviations = *declared,
+            Evidence::Present { n, .. } => {
+                self.unseen.insert(*n);
+            }
             Evidence::Status { n, fields } => {
                 let status = self.status.entry(*n).or_default();
                 for (name, text) in fields {
@@ -86,7 +94,7 @@ impl Knowledge {
                 let mut last = from.saturating_sub(1);
                 for (term, count) in terms {
                     last = last.saturating_add(*count);
-                    let held = self.held.entry((*n, *term)).or_default();
+                    let held = self.held.entry((*term, *n)).or_default();
                     *held = last.max(*held);
                 }
             }
@@ -129,8 +137,33 @@ impl Knowledge {
             self.leaders.insert(node.term, n);
         }
 
-        let new = node.log.get(self.committed.len()..node.log.len().min(node.commit as usize));
-        self.committed.extend(new.unwrap_or_default());
+        if self.unseen.contains(&n) {
+            self.first_whole_term = self.first_whole_term.max(node.term.saturating_add(1));
+        }
+
+        self.committed.extend_from(&node.log, node.commit);
+    }
+
+    /// Returns whether the trace has all facts about `term`.
+    pub(super) const fn has_all_of(&self, term: u64) -> bool {
+        self.is_present && term >= self.first_whole_term
+    }
+
+    /// Returns whether the state of node `n` before an event with these `facts` is fully known, and
+    /// records whether the event `has_changed` it.
+    pub(super) fn has_seen_step(
+        &mut self,
+        n: u64,
+        has_changed: bool,
+        facts: &[(Ns, Evidence)],
+    ) -> bool {
+        let is_start = facts.iter().any(|(_, fact)| matches!(fact, Evidence::Present { .. }));
+        if has_changed && !is_start { !self.unseen.remove(&n) } else { !self.unseen.contains(&n) }
+    }
+
+    /// Returns whether the trace has reported the status of node `n`.
+    pub(super) fn has_status(&self, n: u64) -> bool {
+        self.status.contains_key(&n)
     }
 
     /// Returns the named parts of the state of node `n`.
@@ -173,17 +206,14 @@ impl Knowledge {
     }
 
     /// Returns the terms of the entries on the disk of node `n`.
-    pub(super) fn disk(&self, n: u64) -> &[u64] {
-        self.disks.get(&n).map_or(&[], Vec::as_slice)
+    pub(super) fn disk(&self, n: u64) -> Log {
+        self.disks.get(&n).cloned().unwrap_or_default()
     }
 
     /// Returns the nodes on whose disks the entry at `index` of `term` is or ever was.
     pub(super) fn holders(&self, index: u64, term: u64) -> Vec<u64> {
-        let held = self
-            .held
-            .iter()
-            .filter(|((_, entry_term), last)| *entry_term == term && **last >= index);
-        held.map(|((n, _), _)| *n).collect()
+        let held = self.held.range((term, 0)..=(term, u64::MAX));
+        held.filter(|(_, last)| **last >= index).map(|((_, n), _)| *n).collect()
     }
 
     /// Returns the other nodes whose votes `candidate` has received in `term`.

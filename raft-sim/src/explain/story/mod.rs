@@ -23,6 +23,7 @@
 //! | `failure`, `circumstance` | derive the cause that identifies a failure |
 //! | `focus` | follows the facts of a failure back to their causes |
 //! | `choose` | selects the actions that involve those causes |
+//! | `cause` | names the step that has caused a failure, and its input |
 //! | `conclusion` | states the rule, the cause and the final state |
 //! | `compose` | puts the parts together |
 //! | `sentences` | formats the selected actions |
@@ -34,6 +35,7 @@
 mod account;
 mod actions;
 mod answers;
+mod cause;
 mod changes;
 mod choose;
 mod circumstance;
@@ -65,7 +67,7 @@ mod tag;
 mod traffic;
 mod unfinished;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_json::Value;
 pub use raft_sim_engine::explain::{rules, words};
@@ -165,7 +167,7 @@ pub fn explain_in_columns(trace: &Trace, detail: Detail, width: usize) -> Option
 
 fn render_trace(trace: &Trace, detail: Detail, width: Option<usize>) -> Option<String> {
     let Explanation { account, lines, .. } = explanation(trace, detail)?;
-    let positions: Vec<usize> =
+    let positions: BTreeSet<usize> =
         account.sentences.iter().flat_map(|sentence| sentence.events.clone()).collect();
     let columns = width.and_then(|width| Columns::new(&lines, &positions, width));
     Some(format!("{}\n\n{}", account.setup, render(&account, columns.as_ref())))
@@ -302,7 +304,7 @@ pub fn closely(schedule: &Schedule, lines: &[Line], node: Option<u64>, from: Ns)
     }
 
     if let Some(last) = lines.last() {
-        add(&mut text, &format!("\nAfter event {}, at {}:", last.i, words::time(last.t)));
+        add(&mut text, &format!("\nAfter event {}, at {}:", last.i, words::instant(last.t)));
     }
     text.push_str(&narrator.cluster.to_string());
     text
@@ -471,14 +473,14 @@ pub fn verdict(verdict: &Verdict) -> String {
             format!(
                 "VIOLATION of {rule} after event {}{node}, at {}: {}",
                 violation.event,
-                words::time(violation.at),
+                words::instant(violation.at),
                 words::evidence(&violation.reason).replace('\n', " ")
             )
         }
         Verdict::Panic { message, node, event, at } => {
             format!(
                 "VIOLATION: the system panicked at n{node} in event {event}, at {}: {message}",
-                words::time(*at)
+                words::instant(*at)
             )
         }
         Verdict::Inconclusive(why) => format!("Inconclusive: {why}"),

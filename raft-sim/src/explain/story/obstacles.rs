@@ -11,7 +11,7 @@ use serde::Deserialize;
 use super::{actions::NO_NODE, notes};
 use crate::{
     explain::evidence::{self, Evidence, Obstacle, Obstacles},
-    outcome::Line,
+    outcome::{Line, WINDOW_START},
     schedule::{Fault, strike::Hanging},
     trace::note::Note,
     units::Ns,
@@ -188,6 +188,12 @@ impl Reader {
         self.update(line.t, position, line.t);
         if line.ev == "boot" {
             self.down.remove(&line.n);
+        }
+        if line.ev == WINDOW_START {
+            self.down.extend(evidence::of(&line.rest).filter_map(|fact| match fact {
+                Evidence::Present { n, is_up: false } => Some(n),
+                _ => None,
+            }));
         }
         self.take_command(line);
         if !self.is_recorded {

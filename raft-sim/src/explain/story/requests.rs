@@ -21,7 +21,7 @@ pub(super) fn unanswered(history: &History<'_>, n: u64) -> Vec<Unfinished> {
             .find(|action| action.node == n && action.kind == Kind::Request)?;
         let mut text = format!(
             "at {}, n{n} {}; it accepts, and never reports a result",
-            words::time(request.at),
+            words::instant(request.at),
             request.text
         );
 
@@ -63,7 +63,7 @@ pub(super) fn dropped(history: &History<'_>, n: u64) -> Vec<Unfinished> {
         let text = format!(
             "at {}, the {queue} of n{n} fall from {} to {} in a step that reports no outcome; \
              n{n} was {} when the number last changed, and is {} after this step",
-            words::time(after.at),
+            words::instant(after.at),
             count(before),
             count(after),
             history.state_before(n, before.position + 1).describe(),

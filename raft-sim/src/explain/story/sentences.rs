@@ -26,45 +26,29 @@ pub(super) fn add_part(text: &mut String, label: &str, content: &str) {
     }
 }
 
-/// Returns the sentences for the `chosen` actions, merging consecutive ones in which several
-/// non-leaders do the same at the same time. If `end` is given, also summarizes the gap up to that
-/// time.
+/// Returns a sentence for each of the `chosen` actions, and summaries of the gaps between them. If `end`
+/// is given, also summarizes the gap up to that time.
 pub(super) fn compose(actions: &[Action], chosen: &[usize], end: Option<Ns>) -> Vec<Sentence> {
-    let alike = |a: &usize, b: &usize| {
-        let a = &actions[*a];
-        let b = &actions[*b];
-        // A sentence has only one time.
-        let is_simultaneous = words::time(a.at) == words::time(b.at);
-        is_simultaneous && a.text == b.text && a.node != b.node && !a.led && !b.led
-    };
-
     let mut sentences = Vec::new();
     let mut next_unwritten = 0;
-    for group in chosen.chunk_by(alike) {
-        let action = &actions[group[0]];
-        let last = group[group.len() - 1];
-        let mut nodes: Vec<u64> = group.iter().map(|at| actions[*at].node).collect();
-        nodes.sort();
-        nodes.dedup();
-        let mut events: Vec<usize> = group.iter().map(|at| actions[*at].position).collect();
-        events.dedup();
+    let mut committed = 0;
 
-        if let Some(summary) = gap(actions, next_unwritten..group[0], action.at) {
-            sentences.push(summary);
-        }
+    for &at in chosen {
+        let action = &actions[at];
+        sentences.extend(gap(actions, next_unwritten..at, committed, action.at));
         sentences.push(Sentence {
-            at: Some(actions[last].at),
-            text: with_subject(action, &nodes),
-            events,
+            at: Some(action.at),
+            text: with_subject(action),
+            events: vec![action.position],
             faulty: action.flaw.is_some(),
         });
-        next_unwritten = last + 1;
+
+        committed = committed.max(highest_commit(&actions[next_unwritten..=at]));
+        next_unwritten = at + 1;
     }
 
-    if let Some(end) = end
-        && let Some(summary) = gap(actions, next_unwritten..actions.len(), end)
-    {
-        sentences.push(summary);
+    if let Some(end) = end {
+        sentences.extend(gap(actions, next_unwritten..actions.len(), committed, end));
     }
     sentences
 }
@@ -82,15 +66,19 @@ pub(super) fn write(text: &mut String, sentences: &[Sentence], columns: Option<&
     let mut previous_event = None;
     for sentence in sentences {
         let rows = DiagramRows::of(sentence, previous_event, columns);
-        add(text, &with_diagram(&with_time(sentence), &rows, columns.line_width));
+        add(text, &with_diagram(sentence, &rows, columns.line_width));
         previous_event = sentence.events.last().copied();
     }
     add(text, &format!("\n{:TIME_WIDTH$}{}", "", columns.legend()));
 }
 
 fn with_time(sentence: &Sentence) -> String {
-    let time = sentence.at.map_or("…".to_owned(), words::time);
-    format!("{time:>11}  {}", sentence.text)
+    time_column(sentence.at) + &sentence.text
+}
+
+fn time_column(at: Option<Ns>) -> String {
+    let time = at.map_or("…".to_owned(), words::instant);
+    format!("{time:>width$}  ", width = TIME_WIDTH - 2)
 }
 
 /// The rows of the diagram next to one sentence.
@@ -102,15 +90,12 @@ struct DiagramRows {
 impl DiagramRows {
     /// `previous_event` is the trace index of the last event of the preceding sentence.
     fn of(sentence: &Sentence, previous_event: Option<usize>, columns: &Columns) -> Self {
-        // For merged events, show the state after the last one.
         let Some(&event) = sentence.events.last() else {
             return Self { first: columns.gap(), continuation: columns.gap() };
         };
 
         // Draw the message arrow only next to the first sentence of its event.
-        let has_arrow = previous_event != Some(event)
-            && columns.time(event) == sentence.at
-            && sentence.events.len() == 1;
+        let has_arrow = previous_event != Some(event) && columns.time(event) == sentence.at;
         let first = if has_arrow { columns.row_with_arrow(event) } else { columns.row(event) };
         Self { first, continuation: columns.row(event) }
     }
@@ -118,63 +103,26 @@ impl DiagramRows {
 
 /// Formats one action with its time.
 pub(super) fn sentence(action: &Action) -> String {
-    format!("{:>11}  {}", words::time(action.at), with_subject(action, &[action.node]))
+    time_column(Some(action.at)) + &with_subject(action)
 }
 
-/// Returns the sentence in which `nodes` do `action`.
-pub(super) fn with_subject(action: &Action, nodes: &[u64]) -> String {
-    match nodes {
-        _ if !action.has_node() => action.text.clone(),
-        [_] if action.led => format!("leader n{} {}", action.node, action.text),
-        [_] => format!("n{} {}", action.node, action.text),
-        several => format!("{} {}", words::nodes(several), plural(&action.text)),
+/// Returns the sentence in which its node does `action`.
+pub(super) fn with_subject(action: &Action) -> String {
+    let Action { node, text, .. } = action;
+    if !action.has_node() {
+        text.clone()
+    } else if action.led {
+        format!("leader n{node} {text}")
+    } else {
+        format!("n{node} {text}")
     }
 }
 
-/// The phrases, other than the leading verb, that change when a sentence has several nodes as its
-/// subject.
-const PLURALS: &[(&str, &str)] = &[
-    ("its log", "their logs"),
-    ("its disk", "their disks"),
-    ("its state machine", "their state machines"),
-    ("its commit index", "their commit index"),
-    ("its vote", "their votes"),
-    ("its state (", "their state ("),
-    ("its hard state", "their hard state"),
-    ("its driver", "their drivers"),
-    ("able itself", "able themselves"),
-    ("it considers", "they consider"),
-    ("it has", "they have"),
-    ("and rejects", "and reject"),
-    ("it received", "they received"),
-    ("and now has", "and now have"),
-];
-
-/// Converts a predicate that starts with a verb to its plural form.
-fn plural(text: &str) -> String {
-    let (verb, rest) = text.split_once(' ').unwrap_or((text, ""));
-    let verb = match verb {
-        "has" => "have",
-        "had" => "had",
-        "is" => "are",
-        "goes" => "go",
-        "finishes" => "finish",
-        other => other.strip_suffix('s').unwrap_or(other),
-    };
-
-    let mut rest = rest.to_owned();
-    for (singular, plural) in PLURALS {
-        rest = rest.replace(singular, plural);
-    }
-    format!("{verb} {rest}").trim_end().to_owned()
-}
-
-/// Inserts the diagram between a sentence's timestamp and its text, and wraps the text to
+/// Formats `sentence` with the diagram between its time and its text, and wraps the text to
 /// `line_width` characters.
-fn with_diagram(sentence: &str, rows: &DiagramRows, line_width: usize) -> String {
+fn with_diagram(sentence: &Sentence, rows: &DiagramRows, line_width: usize) -> String {
     let DiagramRows { first, continuation } = rows;
-    let text_start = sentence.char_indices().nth(TIME_WIDTH).map_or(0, |(at, _)| at);
-    let (time, words) = sentence.split_at(text_start);
+    let (time, words) = (time_column(sentence.at), &sentence.text);
     let head = TIME_WIDTH + first.chars().count();
 
     let mut text = format!("{time}{first}");
@@ -192,8 +140,9 @@ fn with_diagram(sentence: &str, rows: &DiagramRows, line_width: usize) -> String
     text
 }
 
-/// Summarizes the commits and elections between two sentences, if the gap is long and has any.
-fn gap(actions: &[Action], between: Range<usize>, until: Ns) -> Option<Sentence> {
+/// Summarizes the commits and elections between two sentences, if the gap is long and has any. The
+/// earlier actions have committed the entries up to `committed`.
+fn gap(actions: &[Action], between: Range<usize>, committed: u64, until: Ns) -> Option<Sentence> {
     let from = between.start;
     let left_out = actions.get(between).filter(|actions| !actions.is_empty())?;
     let since = from.checked_sub(1).and_then(|at| actions.get(at)).map_or(0, |action| action.at);
@@ -204,7 +153,7 @@ fn gap(actions: &[Action], between: Range<usize>, until: Ns) -> Option<Sentence>
 
     let count = |kind: Kind| left_out.iter().filter(|action| action.kind == kind).count();
     let wins = count(Kind::Win);
-    let committed = highest_commit(left_out).saturating_sub(highest_commit(&actions[..from]));
+    let committed = highest_commit(left_out).saturating_sub(committed);
 
     let mut parts = Vec::new();
     if committed > 0 {
@@ -230,20 +179,4 @@ fn highest_commit(actions: &[Action]) -> u64 {
     let commits = actions.iter().filter(|action| action.kind == Kind::Commit);
     let committed = commits.filter_map(|action| action.entries.as_ref());
     committed.map(|entries| *entries.end()).max().unwrap_or(0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::plural;
-
-    #[test]
-    fn predicates_are_made_plural() {
-        for (singular, expected) in [
-            ("truncates entry 25 from its log", "truncate entry 25 from their logs"),
-            ("is asked to step down", "are asked to step down"),
-            ("has committed entry 2 of term 1", "have committed entry 2 of term 1"),
-        ] {
-            assert_eq!(plural(singular), expected);
-        }
-    }
 }

@@ -185,7 +185,7 @@ struct Repetitions<'a> {
 
 impl Repetitions<'_> {
     fn describe(&self) -> String {
-        let sentence = with_subject(self.last, &[self.last.node]);
+        let sentence = with_subject(self.last);
         match self.count {
             1 => format!("once: {sentence}"),
             count => format!("{count} times, most recently: {sentence}"),
@@ -454,6 +454,6 @@ fn has_unapplied_terms(node: &NodeNow, actions: &[Action]) -> bool {
     let ends = applications.filter_map(|action| Some(*action.entries.as_ref()?.end()));
     let applied = ends.max().unwrap_or(0);
 
-    let unapplied = node.log.get(applied as usize..).unwrap_or_default();
-    unapplied.first() != unapplied.last()
+    let (last_term, last) = logs::last_position(&node.log);
+    applied < last && logs::term_at(&node.log, applied + 1) != last_term
 }

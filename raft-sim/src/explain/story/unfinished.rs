@@ -147,7 +147,7 @@ fn temporary_state(
     }
 
     let condition = template.replace("{}", history.field(n, field, end));
-    let mut text = format!("since {}, n{n} {condition}", words::time(onset.at));
+    let mut text = format!("since {}, n{n} {condition}", words::instant(onset.at));
     if then.role == Role::Leader && (now.role != then.role || now.term != then.term) {
         text.push_str(&format!("; it was {} then and is {} now", then.describe(), now.describe()));
     }
@@ -168,7 +168,7 @@ fn inactivity(history: &History<'_>, n: u64) -> Option<Unfinished> {
 
     let text = format!(
         "after {}, n{n} takes no visible step, not even for a timer; it is {}",
-        words::time(last.at),
+        words::instant(last.at),
         history.state(n, history.timeline.end).describe()
     );
     Some(Unfinished { node: n, position: Some(last.position), text })
@@ -182,12 +182,12 @@ fn defect(history: &History<'_>, n: u64) -> Option<String> {
         return Some(format!(
             "{} (since {})",
             words::obstacle(span.obstacle),
-            words::time(span.from)
+            words::instant(span.from)
         ));
     }
 
     let failure = onset_of(history, n, Field::StateMachine)?;
-    Some(format!("its state machine {} (at {})", failure.value.text, words::time(failure.at)))
+    Some(format!("its state machine {} (at {})", failure.value.text, words::instant(failure.at)))
 }
 
 fn unfit_leader(history: &History<'_>, leader: u64, nodes: &[u64]) -> Option<Unfinished> {
@@ -196,7 +196,7 @@ fn unfit_leader(history: &History<'_>, leader: u64, nodes: &[u64]) -> Option<Unf
         history.actions.iter().rfind(|action| action.node == leader && action.kind == Kind::Win)?;
     let mut text = format!(
         "n{leader} won its term at {} and still leads, although {reason}",
-        words::time(win.at)
+        words::instant(win.at)
     );
 
     let voters = history.voters(leader, history.timeline.end);
@@ -215,7 +215,7 @@ fn stuck_replication(history: &History<'_>, leader: u64, peer: u64) -> Option<Un
 
     let text = format!(
         "since {}, the replication from n{leader} to n{peer} has been {}",
-        words::time(onset.at),
+        words::instant(onset.at),
         onset.value.text
     );
     is_stuck.then_some(Unfinished { node: leader, position: Some(onset.position), text })
@@ -236,7 +236,7 @@ fn unnoticed_removal(history: &History<'_>, leader: u64, n: u64) -> Option<Unfin
     let text = format!(
         "leader n{leader} no longer lists n{n} as a member, but n{n} still does; the last message \
          that n{n} sent to any node was at {} ({})",
-        words::time(last.at),
+        words::instant(last.at),
         last.message.text
     );
     Some(Unfinished { node: n, position: None, text })
@@ -269,7 +269,7 @@ fn lost_on_link(history: &History<'_>, from: u64, to: u64) -> Vec<Unfinished> {
             let text = format!(
                 "at {}, n{from} sent to n{to}: {}; that message never arrived, and n{from} never \
                  sent n{to} another of its kind",
-                words::time(sent.at),
+                words::instant(sent.at),
                 sent.message.text
             );
             lost.push(Unfinished { node: from, position: Some(sent.position), text });

@@ -109,6 +109,13 @@ impl Findings {
         kin::groups(&self.list, |finding| self.probes(finding))
     }
 
+    /// Returns the finding that represents the one with this `fingerprint` in its group, unless that one
+    /// does so itself.
+    pub(crate) fn earlier_with_same_cause(&self, fingerprint: Fingerprint) -> Option<&Finding> {
+        let has_it = |group: &Group<'_>| group.also.iter().any(|it| it.fingerprint == fingerprint);
+        self.groups().into_iter().find(has_it).map(|group| group.first)
+    }
+
     /// Returns the [groups](Self::groups) in the order in which people should read them: stalls
     /// last, and otherwise the most frequent first.
     pub(crate) fn ranked_groups(&self) -> Vec<Group<'_>> {

@@ -90,8 +90,10 @@ impl Finding {
             (None, None) => "a schedule from the corpus".to_owned(),
         };
         let location = match self.node {
-            Some(node) => format!("event {}, n{node}, at {}", self.event, units::time(self.at_ns)),
-            None => format!("event {}, at {}", self.event, units::time(self.at_ns)),
+            Some(node) => {
+                format!("event {}, n{node}, at {}", self.event, units::instant(self.at_ns))
+            }
+            None => format!("event {}, at {}", self.event, units::instant(self.at_ns)),
         };
         let caveat = if self.cause.hangs() {
             "\n  the hung thread cannot be killed, so fuzzing stops after a few more runs"

@@ -6,6 +6,7 @@
 
 mod queue;
 pub(crate) mod watched;
+pub(crate) mod window;
 
 use core::{ops::ControlFlow, time::Duration};
 use std::{collections::BTreeMap, sync::Arc, thread};

@@ -33,6 +33,8 @@ const SCRIPT: &str = concat!(
 
 /// The maximum number of client operations highlighted. A failure message may name many more.
 const OPERATIONS_MAX: usize = 4;
+/// The number of the latest terms in a log that the page knows. It has no room to draw more.
+const TERMS_MAX: usize = 16;
 /// The index by which the page's scripts recognize that there is no such event.
 const NO_EVENT: i64 = -1;
 
@@ -242,8 +244,8 @@ fn change(place: usize, n: u64, now: &NodeNow, before: Option<&NodeNow>) -> Opti
         Some(before) if state(before) == change => return None,
         Some(_) => {}
         None => {
-            let runs = now.log.chunk_by(|term, next| term == next);
-            change["log"] = runs.map(|run| json!([run[0], run.len()])).collect();
+            let runs = now.log.last_runs(TERMS_MAX);
+            change["log"] = runs.map(|(term, count)| json!([term, count])).collect();
         }
     }
     Some(change)

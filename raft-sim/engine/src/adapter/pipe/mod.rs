@@ -34,9 +34,11 @@ use crate::{host::*, process::Kind, system::System, units::Ns};
 pub fn system(command: &str) -> Result<System, String> {
     let words = shlex::split(command).ok_or("the command has an unclosed quotation mark")?;
     let line = ChildProcess::start(&words)?.request("")?;
-    let Greeting { name, version, promises, liberties, handles_failed_saves } = parse_response(&line, parse::handshake)?;
+    let Greeting { name, version, promises, liberties, handles_failed_saves } =
+        parse_response(&line, parse::handshake)?;
 
-    let maker = Maker::leak(move |from| Ok(Box::new(PipeNode::boot(&words, handles_failed_saves, from)?)));
+    let maker =
+        Maker::leak(move |from| Ok(Box::new(PipeNode::boot(&words, handles_failed_saves, from)?)));
     let kind = Kind { variant: 0, promises, liberties, maker: Some(maker) };
     Ok(System::of_kind::<Hosted>(name.leak(), kind).run_by(command, version.leak()))
 }
@@ -90,13 +92,23 @@ struct PipeNode {
 }
 
 impl PipeNode {
-    fn boot(words: &[String], handles_failed_saves: bool, from: &Restart<'_>) -> Result<Self, String> {
+    fn boot(
+        words: &[String],
+        handles_failed_saves: bool,
+        from: &Restart<'_>,
+    ) -> Result<Self, String> {
         let run = Run::current_or_start(words)?;
         run.borrow_mut().nodes_started += 1;
         let core = run.borrow().nodes_started;
 
-        let mut node =
-            Self { run, core, handles_failed_saves, now: from.now, work: Vec::new(), status: Status::default() };
+        let mut node = Self {
+            run,
+            core,
+            handles_failed_saves,
+            now: from.now,
+            work: Vec::new(),
+            status: Status::default(),
+        };
         node.notify(boot_request(from));
         Ok(node)
     }

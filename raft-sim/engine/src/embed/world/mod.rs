@@ -159,7 +159,8 @@ fn run_erased<'a>(
         net: Net::new(plan.nodes() as usize, plan.regions.clone()),
         triggers: Triggers::default(),
         operator: Operator::default(),
-        watch: Watch::new(oracles(schedule, options), options.trace),
+        watch: Watch::new(oracles(schedule, options), options.trace)
+            .within(options.trace_events.clone()),
         reporter: Reporter::new(LogIndex::ZERO),
         ledger,
         transport: Transport::default(),

@@ -38,7 +38,8 @@ pub use self::{
 };
 pub use crate::subject::Topic;
 use crate::{
-    host::Handled, process::EntryId, schedule::Operation, subject::Subject, units::Ns, workload::kv::Call,
+    host::Handled, oracle::Rule, process::EntryId, schedule::Operation, subject::Subject,
+    units::Ns, workload::kv::Call,
 };
 
 /// The field of a trace line that holds its evidence: a string with one JSON object per line. A
@@ -91,6 +92,10 @@ pub enum Evidence {
     Output { n: u64, topic: Topic, text: String },
     /// The node crashed, and lost power if `power` is set.
     Crash { n: u64, power: bool },
+    /// The step of the node has broken `rule`.
+    Broken { n: u64, rule: Rule },
+    /// The node exists when the trace starts in the middle of its run.
+    Present { n: u64, is_up: bool },
     /// The subject of the violation that ended the run. Only the last line has this fact.
     Violation(Box<Subject>),
     /// From `t` on, `all` are the obstacles other than nodes that are down.

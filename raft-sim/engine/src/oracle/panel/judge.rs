@@ -14,6 +14,7 @@ use crate::{
     oracle::{
         About, Defect, Details, Observation, OracleLevel, Phase, Published, Rule, broken,
         configurations::WrittenConfiguration, contract::storage_requests, safety::configuration,
+        summary::NodeSummary,
     },
     process::{Changed, EntryId, HardRecord, MessageKind, MessageLabel, NodeView},
     units::Ns,
@@ -266,6 +267,11 @@ impl Oracles {
         if self.mirrors.committed.last() > LogIndex::ZERO {
             self.mirrors.nodes[slot].disk.replace_with(log);
         }
+    }
+
+    /// Returns the state of each node that has started.
+    pub(crate) fn summaries(&self) -> impl Iterator<Item = NodeSummary> {
+        self.mirrors.nodes.iter().filter(|node| node.boot > 0 && !node.retired).map(NodeSummary::of)
     }
 
     /// Records that a power loss takes the disk of `node` back to `hard`, because the later writes were

@@ -2,7 +2,7 @@
 //! other threads can read.
 
 use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, mpsc::SyncSender};
 
 use crate::{outcome::Line, units::Ns};
 
@@ -18,13 +18,15 @@ pub struct Place {
     is_running: AtomicBool,
     /// The trace so far. Runs without a trace do not take this lock for each event.
     trace: Mutex<Lines>,
+    /// The reader that takes the complete lines, which are then not kept.
+    stream: OnceLock<SyncSender<Line>>,
 }
 
 /// The lines of a trace. They are stored outside the run, so that they survive a panic and can be
 /// read while a step hangs.
 #[derive(Debug, Default)]
 pub(super) struct Lines {
-    pub(super) complete: Vec<Line>,
+    complete: Vec<Line>,
     /// The line of the current event, which is not complete yet.
     pub(super) current: Option<Line>,
 }
@@ -59,6 +61,20 @@ impl Place {
     /// handling events.
     pub fn busy(&self) -> Option<(u64, Ns, u64)> {
         self.is_running.load(Ordering::Relaxed).then(|| self.get())
+    }
+
+    /// Sends the lines of all later runs on this thread to `reader`. Only the first call has an effect.
+    pub fn stream_to(&self, reader: SyncSender<Line>) {
+        self.stream.get_or_init(|| reader);
+    }
+
+    /// Adds the `line` of a finished event to the trace.
+    pub(super) fn complete(&self, line: Line) {
+        match self.stream.get() {
+            // The reader may have seen enough.
+            Some(reader) => drop(reader.send(line)),
+            None => self.lines().complete.push(line),
+        }
     }
 
     pub(super) fn lines(&self) -> MutexGuard<'_, Lines> {

@@ -253,7 +253,8 @@ impl<'a, A: Application> World<'a, A> {
             options,
             sizes,
             queue: Queue::new(),
-            watch: Watch::new(oracles(schedule, options), options.trace),
+            watch: Watch::new(oracles(schedule, options), options.trace)
+                .within(options.trace_events.clone()),
             reporter: Reporter::new(LogIndex::ZERO),
             ledger: SharedLedger::new::<A::Machine>(options.trace),
             net,

@@ -1,6 +1,9 @@
 //! Parses the event names of a trace.
 
-use crate::{outcome::Line, story::groups::REMARK};
+use crate::{
+    outcome::{Line, WINDOW_START},
+    story::groups::REMARK,
+};
 
 /// The event that a line of a trace records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +22,7 @@ pub(super) enum Event {
     Script,
     SnapshotArrives,
     Piece,
+    WindowStart,
     /// An event that is described only by its effects.
     Silent,
     /// An event that is described by its name in the trace.
@@ -42,6 +46,7 @@ impl Event {
             "script" => Self::Script,
             "snapshot-arrives" => Self::SnapshotArrives,
             "piece" => Self::Piece,
+            WINDOW_START => Self::WindowStart,
             "look" | "operator" | "given-up" | "stopped" | REMARK => Self::Silent,
             _ => Self::Other,
         }

@@ -103,7 +103,7 @@ impl<'a> Ballot<'a> {
         match (arrival, barrier(self.history, from, to, sent.at)) {
             (Some(arrival), _) if arrival.at <= self.phase.last() => Ok(arrival),
             (_, Some(barrier)) => Err(format!("does not arrive, because {barrier}")),
-            (Some(arrival), None) => Err(format!("arrives only at {}", words::time(arrival.at))),
+            (Some(arrival), None) => Err(format!("arrives only at {}", words::instant(arrival.at))),
             (None, None) => Err("does not arrive".to_owned()),
         }
     }

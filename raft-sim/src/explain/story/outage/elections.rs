@@ -77,7 +77,7 @@ pub(super) fn explain(history: &History<'_>, n: u64, phase: Period) -> Vec<Strin
         (phase.from + 1..=phase.until).contains(&led.period.from) && led.period.until >= phase.until
     });
     if let Some(led) = won {
-        lines.push(format!("wins term {} at {}", led.term, words::time(led.period.from)));
+        lines.push(format!("wins term {} at {}", led.term, words::instant(led.period.from)));
     } else if let Some(line) = inaction(history, n, phase) {
         lines.push(line);
     }
@@ -298,7 +298,7 @@ fn prospects(history: &History<'_>, n: u64, at: Ns) -> String {
         _ => false,
     });
     if let Some(request) = request {
-        text.push_str(&format!("; at {} it {}", words::time(request.at), request.text));
+        text.push_str(&format!("; at {} it {}", words::instant(request.at), request.text));
     }
     text
 }

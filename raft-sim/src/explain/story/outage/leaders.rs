@@ -156,7 +156,7 @@ pub(in crate::explain::story) fn replication(
                 reply.error.as_ref().map(|error| format!(", which n{leader} discards {error}"));
             format!(
                 "the last response, at {}, is {}{}{}",
-                words::time(reply.at),
+                words::instant(reply.at),
                 reply.message.text,
                 unknown_round(history, leader, peer, reply).unwrap_or_default(),
                 error.unwrap_or_default()
@@ -256,7 +256,11 @@ fn supply(history: &History<'_>, leader: u64, peer: u64, at: Ns) -> String {
         Some(Transit { error: Some(error), .. }) => format!(", which it discards {error}"),
         Some(_) => String::new(),
     };
-    format!("at {} n{leader} sent it {}{delivery}{rest}", words::time(last.at), last.message.text)
+    format!(
+        "at {} n{leader} sent it {}{delivery}{rest}",
+        words::instant(last.at),
+        last.message.text
+    )
 }
 
 /// Describes how often node `n` has stepped down in `phase`, and how it did so last.
@@ -280,7 +284,7 @@ pub(super) fn losses(history: &History<'_>, n: u64, phase: Period) -> Vec<String
 
     let mut lines = vec![format!(
         "steps down{times} as leader of term {term} at {}{trigger}",
-        words::time(last.at)
+        words::instant(last.at)
     )];
     if last.term > term
         && let Some(line) = challenger(history, n, last.term, last.position)
@@ -309,6 +313,6 @@ fn challenger(history: &History<'_>, leader: u64, term: u64, position: usize) ->
     };
     Some(format!(
         "- n{n}: has started the election of term {term} at {}{why}",
-        words::time(start.at)
+        words::instant(start.at)
     ))
 }

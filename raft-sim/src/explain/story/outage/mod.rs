@@ -62,13 +62,13 @@ impl Period {
 
     fn describe(self, history: &History<'_>) -> String {
         let end = if self.is_over {
-            words::time(self.until)
+            words::instant(self.until)
         } else if history.is_partial {
-            format!("{} or later", words::time(self.until))
+            format!("{} or later", words::instant(self.until))
         } else {
             "the end of the run".to_owned()
         };
-        format!("from {} to {end}", words::time(self.from))
+        format!("from {} to {end}", words::instant(self.from))
     }
 }
 
@@ -108,7 +108,7 @@ pub(super) fn describe(
 
 fn summarize(outages: &[Period]) -> String {
     let describe = |outage: &Period| {
-        format!("{} at {}", words::time(outage.length()), words::time(outage.from))
+        format!("{} at {}", words::time(outage.length()), words::instant(outage.from))
     };
     let longest: Vec<String> = outages.iter().take(LISTED_MAX).map(describe).collect();
     let count = words::count(outages.len() as u64, "other outage");

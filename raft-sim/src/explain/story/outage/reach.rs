@@ -31,7 +31,7 @@ pub(super) fn describe(history: &History<'_>, phase: Period) -> String {
         lines.push(format!(
             "{} (since {})",
             words::obstacle(span.obstacle),
-            words::time(span.from)
+            words::instant(span.from)
         ));
     }
     lines.join("\n")

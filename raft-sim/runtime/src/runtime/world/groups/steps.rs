@@ -121,13 +121,14 @@ impl Groups {
         let Group { name, checkers, .. } = &mut self.all[group_index];
         let checker = checkers.get_mut(&generation).expect("a followed replica has a checker");
         checker.watch.now = run.now;
+        checker.watch.trace_with(run);
         if let Some((_, replica)) = &mut checker.replicas[host] {
             for step in steps {
                 checker.reporter.step(&mut checker.watch, replica, run.now, step);
             }
         }
 
-        if self.is_tracing {
+        if self.is_tracing && run.tracing() {
             checker.trace_steps(name, generation, None, run);
         }
         checker.pass_violation(name, run);
@@ -141,6 +142,7 @@ impl Groups {
         };
         let checker = checkers.get_mut(&generation).expect("a followed replica has a checker");
         checker.watch.now = run.now;
+        checker.watch.trace_with(run);
         if let Some((_, replica)) = &checker.replicas[host] {
             // Only the next boot shows which writes in flight have survived, and checks them.
             let power_loss = false;
@@ -148,7 +150,7 @@ impl Groups {
             checker.watch.see(replica.crashed(power_loss, writes_lost));
         }
 
-        if self.is_tracing {
+        if self.is_tracing && run.tracing() {
             checker.trace_steps(name, generation, Some(NodeId(host as u64 + 1)), run);
         }
     }
@@ -205,6 +207,7 @@ impl<A: Application> World<'_, A> {
             replicas: self.servers.iter().map(|_| None).collect(),
         });
         checker.watch.now = self.watch.now;
+        checker.watch.trace_with(&self.watch);
         checker
     }
 
