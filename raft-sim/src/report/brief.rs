@@ -1,7 +1,8 @@
 //! The short text summary of a fuzz campaign, written for first-time users.
 //!
 //! A description of what was tested comes first. The failures follow, each with the command that
-//! reproduces it, so that they are the last lines in a terminal or a CI log. [`super::text`] prints the full tables.
+//! reproduces it, so that they are the last lines in a terminal or a CI log. [`super::text`]
+//! prints the full tables.
 
 use core::fmt::Write;
 

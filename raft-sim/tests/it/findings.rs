@@ -211,6 +211,10 @@ fn symptoms_of_one_bug_are_listed_with_their_ids_and_count_once() {
     assert!(
         ran.out.contains("also appears as ") && ran.out.contains(&format!(" [{fingerprint}] ("))
     );
+
+    let printed = format!("{}{}", ran.err, ran.out);
+    assert!(printed.contains(&format!("[{fingerprint}] has the same cause as [")), "{printed}");
+    assert_eq!(printed.matches("Cause:").count(), 1, "{printed}");
 }
 
 #[test]

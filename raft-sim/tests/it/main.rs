@@ -1,5 +1,7 @@
 //! The integration tests of the simulator, built as one binary with one module per topic.
 
+mod adapter_faults;
+mod causes;
 mod ci_reports;
 mod cli_campaign;
 mod cli_check;
@@ -41,3 +43,4 @@ mod tidy;
 mod truth;
 mod verdicts;
 mod waiting;
+mod windows;

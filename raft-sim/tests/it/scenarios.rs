@@ -66,7 +66,7 @@ fn every_scenario_shows_its_failure_with_the_flags_that_it_names() {
         ("etcd-7331", "VIOLATION of read-freshness"),
         ("etcd-9586", STALL),
         ("figure7", "VIOLATION of log-matching"),
-        ("figure8", "VIOLATION of leader-completeness (commit-own-term)"),
+        ("figure8", "VIOLATION of leader-completeness after"),
         ("hashicorp-113", "VIOLATION of committed-immutable"),
         ("hashicorp-503", STALL),
         ("omni-paxos-chained", CHURN),
@@ -77,6 +77,7 @@ fn every_scenario_shows_its_failure_with_the_flags_that_it_names() {
         ("stale-read", "VIOLATION of read-freshness (read-index)"),
     ];
 
+    let manual = include_str!("../../../docs/simulate/scenarios.md");
     let mut seen = 0;
     for file in fs::read_dir(SCENARIOS).unwrap().map(Result::unwrap) {
         let text = fs::read_to_string(file.path()).unwrap();
@@ -85,11 +86,37 @@ fn every_scenario_shows_its_failure_with_the_flags_that_it_names() {
             continue;
         };
 
-        let (_, failure) = failures.iter().find(|(start, _)| name.starts_with(start)).unwrap();
+        let (start, failure) = failures.iter().find(|(start, _)| name.starts_with(start)).unwrap();
         assert_ends(&play(&text, &format!("-q {flags}")), 1, failure);
+
+        let row = manual.lines().find(|row| row.starts_with(&format!("| `{start}"))).unwrap();
+        let quoted: Vec<&str> = row.split('`').skip(3).step_by(2).collect();
+        let values: Vec<&str> = flags.split(' ').skip(1).step_by(2).collect();
+        assert_eq!(quoted, values, "the manual's row for {name}");
         seen += 1;
     }
     assert_eq!(seen, failures.len());
+}
+
+#[test]
+fn the_first_commands_of_the_manual_show_the_overwrite_of_figure_8() {
+    let manual = include_str!("../../../docs/simulate/scenarios.md");
+    let (_, block) = manual.split_once("```sh\n").unwrap();
+    let commands = block.lines().map_while(|line| line.strip_prefix("raft-sim "));
+
+    let dir = shipped();
+    let ran: Vec<CommandOutput> =
+        commands.map(|args| run(dir.path(), &args.replace("raft-sim/scenarios/", ""))).collect();
+    assert_ends(&ran[0], 0, "the output is as expected");
+    assert_ends(&ran[1], 1, "(leader-completeness;");
+
+    let page = fs::read_to_string(dir.path().join("figure8/view.html")).unwrap();
+    assert!(page.contains("breaks <b>leader-completeness</b>") && page.contains("(d) "));
+    for command in ["explain figure8", "replay figure8/schedule.json", "shrink figure8 --out small"]
+    {
+        let again = run(dir.path(), command);
+        assert!(again.out.contains("(leader-completeness;"), "{again:?}");
+    }
 }
 
 #[test]

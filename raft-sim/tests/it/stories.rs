@@ -295,8 +295,8 @@ fn assert_reconstructed_logs_agree(profile: &str, seeds: &[u64]) {
             let Some(own) = cluster.nodes.get(&line.n) else { continue };
             for (n, other) in &cluster.nodes {
                 let both = own.commit.min(other.commit) as usize;
-                let mut pairs = own.log.iter().zip(&other.log).take(both);
-                let same = pairs.all(|(left, right)| left == right || *left == 0 || *right == 0);
+                let mut pairs = own.log.iter().zip(other.log.iter()).take(both);
+                let same = pairs.all(|(left, right)| left == right || left == 0 || right == 0);
                 assert!(same, "seed {seed}, event {}: n{} and n{n}\n{cluster}", line.i, line.n);
             }
         }

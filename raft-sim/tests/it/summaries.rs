@@ -36,8 +36,21 @@ fn the_summary_names_the_disabled_rules() {
 fn an_unsafe_recovery_counts_as_help_and_its_lost_writes_as_lost_data() {
     let dir = tempfile::tempdir().unwrap();
     let ran = run(dir.path(), "fuzz --runs 60 --only recovery,partition");
-    assert!(ran.out.contains("Helped     majority-given-up in "), "{ran:?}");
-    assert!(ran.out.contains("Lost data  acknowledged-write-given-up in "), "{ran:?}");
+    let row = |heading| ran.out.lines().find(|line| line.trim().starts_with(heading)).unwrap();
+    assert!(row("Helped").ends_with("the simulated operator forced a recovery"), "{ran:?}");
+    assert!(row("Lost data").contains("the operator's forced recovery gave up"), "{ran:?}");
+}
+
+#[test]
+fn a_failing_campaign_tells_a_bug_once_and_ends_with_its_rule_and_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let ran = run(dir.path(), "fuzz --system naive+vote-without-log --runs 3 --shrink-events 0");
+    let printed = format!("{}{}", ran.err, ran.out);
+    assert_eq!(printed.matches("Cause:").count(), 1, "{printed}");
+
+    let last = ran.out.lines().last().unwrap();
+    let (_, file) = last.split_once(": vote-up-to-date, saved as ").expect(last);
+    assert!(dir.path().join(file).is_file(), "{last}");
 }
 
 #[test]

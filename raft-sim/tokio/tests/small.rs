@@ -5,12 +5,10 @@ mod adapter;
 #[path = "../examples/small/raft.rs"]
 mod raft;
 
-use std::ops::Range;
-
 use raft_sim::{
     fuzz::guard,
     outcome::{RunOptions, Verdict},
-    schedule::swarm,
+    schedule::{plan::AxisId, swarm},
     system::System,
 };
 use raft_sim_tokio::*;
@@ -30,6 +28,7 @@ const SHARED_COUNTER: u8 = 6;
 const PANIC_IN_TIMER: u8 = 7;
 const GAP_IN_LOG: u8 = 8;
 const PANIC_IN_DROP: u8 = 9;
+const UNWRAPPED_SAVE: u8 = 10;
 
 struct Flawed<const MISTAKE: u8>(Small);
 
@@ -46,6 +45,7 @@ impl<const MISTAKE: u8> AsyncRaft for Flawed<MISTAKE> {
                 panic!("the timer has fired");
             })),
             GAP_IN_LOG => node.storage.save(Save::log(LogIndex(9), Vec::new())).await,
+            UNWRAPPED_SAVE => drop(tokio::spawn(keep_saving(node.storage.clone()))),
             _ => {}
         }
         Small::start(node).await.map(Self)
@@ -84,15 +84,22 @@ impl<const MISTAKE: u8> Drop for Flawed<MISTAKE> {
     }
 }
 
+async fn keep_saving(storage: Storage) {
+    loop {
+        storage.save(Save::default()).checked().await.unwrap();
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+    }
+}
+
 fn next_number() -> u64 {
     static NEXT: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(1);
     NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed)
 }
 
 /// Returns the rule and the reason of the first failure.
-fn first_failure(system: &System, mut seeds: Range<u64>) -> Option<String> {
+fn first_failure(system: &System, seeds: impl IntoIterator<Item = u64>) -> Option<String> {
     let options = RunOptions { shadow_one_in: 1, ..RunOptions::default() };
-    seeds.find_map(|seed| {
+    seeds.into_iter().find_map(|seed| {
         let schedule = swarm::schedule(swarm::plan("mixed", seed).unwrap(), seed, system.name);
         match guard::run(system, &schedule, &options).map(|outcome| outcome.verdict) {
             Ok(Verdict::Violation(violation)) => {
@@ -154,4 +161,17 @@ fn a_destructor_cannot_fail_a_run_because_a_crash_runs_none() {
 #[test]
 fn a_write_that_leaves_a_gap_stops_the_node() {
     assert_found::<GAP_IN_LOG>("the node writes after index 9");
+}
+
+#[test]
+fn a_failed_save_reaches_only_a_library_that_asks_for_it() {
+    let has_failed_saves = |seed: &u64| {
+        let plan = swarm::plan("mixed", *seed).unwrap();
+        plan.has(AxisId::StorePressure) && plan.has(AxisId::PowerLoss)
+    };
+    let seeds = || (0..).filter(has_failed_saves).take(4);
+
+    let failure = first_failure(&system::<Flawed<UNWRAPPED_SAVE>>("flawed"), seeds()).unwrap();
+    assert!(failure.contains("the simulated disk has failed"), "{failure}");
+    assert_eq!(first_failure(&system::<Small>("small"), seeds()), None);
 }
