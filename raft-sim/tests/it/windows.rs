@@ -15,7 +15,7 @@ use crate::cli_run::run;
 fn traced_from(system: &System, schedule: &Schedule, first: u64) -> (RunOutcome, Trace) {
     let options =
         RunOptions { trace: true, trace_events: first..u64::MAX, ..RunOptions::default() };
-    let outcome = *system.run(schedule, &options);
+    let outcome = system.run(schedule, &options);
     let trace = Trace::of_run(system, schedule, &options, &outcome);
     (outcome, trace)
 }
