@@ -1,7 +1,7 @@
 //! Checks the page of `view`, with its durations and its outages, against the trace.
 
 use raft_json::Value;
-use raft_sim::{outcome::Line, report::view, story::words::time, trace::record::Trace};
+use raft_sim::{outcome::Line, report::view, story::words::{instant, time}, trace::record::Trace};
 
 use super::{clause, has_note, last_of, numbers, view_in};
 
@@ -197,7 +197,7 @@ fn of_conclusion(page: &Value, lines: &[Line]) -> Vec<Claim> {
                 text.contains(&format!(
                     "for {}, from {} to",
                     length(band),
-                    time(number(&band["times"][0]))
+                    instant(number(&band["times"][0]))
                 ))
             };
             all.push(claim("heading", list(&page["outages"]).iter().any(is_drawn), text));
