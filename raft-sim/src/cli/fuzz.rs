@@ -187,7 +187,7 @@ pub(super) fn print_reports(
 
     let text = if details { text::of(report) } else { brief::of(report) };
     if !output.quiet {
-        output_errors.record(print::human(&text, output.json));
+        output_errors.record(print::human(text.trim_end(), output.json));
     } else {
         // Findings were printed when they occurred, but these failures appear only in the summary.
         let problems = brief::campaign_problems(report);

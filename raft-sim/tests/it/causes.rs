@@ -33,8 +33,8 @@ fn cause(system: &System, profile: &str, seeds: u64) -> Option<String> {
 fn a_step_is_named_with_its_input_under_every_kind_of_rule() {
     for (bug, step, input) in [
         (Bug::VoteWithoutLog, "votes for", "a vote request"),
-        (Bug::CommitRegress, "commit index", "receives from"),
-        (Bug::LeaderTruncates, "truncates", "a rejection"),
+        (Bug::CommitRegress, "had committed", "receives from"),
+        (Bug::LeaderTruncates, "truncates", "acknowledges nothing"),
         (Bug::PrevCheckSkipped, "stores", "receives from"),
     ] {
         let cause = cause(&bug.as_system(), "default", 20).unwrap();
@@ -56,13 +56,14 @@ fn every_planted_bug_has_a_cause() {
 #[test]
 fn an_input_that_has_waited_for_a_write_is_named() {
     let Some(toy) = toy_with(&[("or CARELESS", "or True")]) else { return };
-    let script = "cluster nodes=(1,2,3); mute all; boot n1 term=1 log=1
-                  expire n1 election; expire n2 election; sync n2; deliver n2->n3; drop n2->n1
-                  expire n2 election; sync n2; expire n2 election; sync n2; deliver n2->n1
-                  sync n1; sync n1; sync n1\n----\n";
+    let script = "\
+cluster nodes=(1,2,3); mute all; boot n1 term=1 log=1; boot n2 term=2
+expire n1 election; expire n2 election; sync n2; deliver n2->n1; sync n1; sync n1; sync n1
+----
+";
     let ran = toy.play(script);
 
     let text = ran.out.split_whitespace().collect::<Vec<_>>().join(" ");
     let (_, input) = text.split_once("- input at").expect(&text);
-    assert!(input.contains("n1 handles from n2 (term 2): a vote request"), "{}", ran.out);
+    assert!(input.contains("n1 handles from n2 (term 3): a vote request"), "{}", ran.out);
 }

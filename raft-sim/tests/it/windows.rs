@@ -57,7 +57,7 @@ fn a_window_has_the_cause_of_its_failure_and_replays() {
     let system = Bug::TruncateOnStale.as_system();
     let schedule = smoke(&system, 2);
     let (whole, whole_trace) = traced_from(&system, &schedule, 0);
-    let (_, trace) = traced_from(&system, &schedule, whole.stats.events - 10);
+    let (_, trace) = traced_from(&system, &schedule, whole.stats.events / 2);
 
     let explanation = story::explain(&trace, Detail::Short).unwrap();
     assert!(explanation.contains("are left out"), "{explanation}");
@@ -71,9 +71,10 @@ fn a_window_has_the_cause_of_its_failure_and_replays() {
 }
 
 #[test]
+#[ignore = "slow; .ci/nightly/campaigns runs it"]
 fn a_long_run_prints_every_event_and_saves_the_last_ones() {
     let dir = tempfile::tempdir().unwrap();
-    let script = "cluster nodes=(1,2,3) net.delay_min_ns=1ms; elect n1; run 500s; show n1 term\n----\nn1 term=1\n";
+    let script = "cluster nodes=(1,2,3) net.delay_min_ns=1ms; elect n1; run 600s; show n1 term\n----\nn1 term=1\n";
     std::fs::write(dir.path().join("s.txt"), script).unwrap();
 
     let ran = run(dir.path(), "run s.txt --system naive --verbose --out out");

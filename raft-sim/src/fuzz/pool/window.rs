@@ -65,3 +65,23 @@ pub(crate) fn stream(
     });
     core::iter::from_fn(move || lines.recv_timeout(POLL_INTERVAL * TIMEOUT_POLLS).ok())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{naive::Bug, schedule::swarm};
+
+    #[test]
+    fn a_stream_has_the_events_of_the_trace() {
+        let system = Bug::None.as_system();
+        let schedule = swarm::schedule(swarm::plan("smoke", 1).unwrap(), 1, system.name);
+        let options = RunOptions::default();
+
+        let identity = |line: Line| (line.i, line.d);
+        let trace = first(&system, &schedule, &options).outcome.trace;
+        assert_ne!(trace.len(), 0);
+        assert!(
+            stream(&system, &schedule, &options).map(identity).eq(trace.into_iter().map(identity))
+        );
+    }
+}

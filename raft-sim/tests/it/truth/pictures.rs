@@ -1,7 +1,12 @@
 //! Checks the page of `view`, with its durations and its outages, against the trace.
 
 use raft_json::Value;
-use raft_sim::{outcome::Line, report::view, story::words::{instant, time}, trace::record::Trace};
+use raft_sim::{
+    outcome::Line,
+    report::view,
+    story::words::{instant, time},
+    trace::record::Trace,
+};
 
 use super::{clause, has_note, last_of, numbers, view_in};
 
