@@ -83,8 +83,8 @@ fn a_restart_ends_an_ordered_link() {
         .replace("  ", "");
     let Some(ordered) = toy_with(&[ORDERED_LINKS]) else { return };
 
-    assert_ends(&toy_with(&[]).unwrap().play(&format!("{script}n2 term=1\n")), 0, "as expected");
-    assert_ends(&ordered.play(&format!("{script}n2 term=0\n")), 0, "as expected");
+    assert_ends(&toy_with(&[]).unwrap().play(&format!("{script}n2 term=1\n")), 0, "");
+    assert_ends(&ordered.play(&format!("{script}n2 term=0\n")), 0, "");
 }
 
 /// The write of entry 2 fails at n2, and the leader then sends that entry again.

@@ -84,7 +84,7 @@ function addSentences() {
     sentence.button = add(list, 'button', '', sentence.faulty ? 'faulty' : '');
     add(sentence.button, 'b', sentence.number, 'badge');
     add(sentence.button, 'span', sentence.text);
-    if (!run.scripted) add(sentence.button, 'small', clock(sentence.at));
+    if (!run.scripted) add(sentence.button, 'small', clock(sentence.at, 1e3));
     sentence.button.onclick = () => selectSentence(sentence);
   }
   for (const caption of captions) add(list, 'h3', caption.text);
