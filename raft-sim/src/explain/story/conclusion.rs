@@ -110,6 +110,9 @@ fn missing_step(stall: &Stall, findings: &Findings<'_>, history: &History<'_>) -
     }
 
     due.retain(|line| !line.is_empty());
+    if due.is_empty() {
+        due.push(format!("{} had to make progress", words::nodes(&stall.nodes)));
+    }
     due.join("\n")
 }
 
