@@ -35,7 +35,7 @@ fn a_step_is_named_with_its_input_under_every_kind_of_rule() {
         (Bug::VoteWithoutLog, "votes for", "a vote request"),
         (Bug::CommitRegress, "had committed", "receives from"),
         (Bug::LeaderTruncates, "truncates", "acknowledges nothing"),
-        (Bug::PrevCheckSkipped, "stores", "receives from"),
+        (Bug::PrevCheckSkipped, "has committed", "a heartbeat"),
     ] {
         let cause = cause(&bug.as_system(), "default", 20).unwrap();
         let (deed, inputs) = cause.split_once("- input at").expect(&cause);

@@ -62,7 +62,7 @@ fn a_window_has_the_cause_of_its_failure_and_replays() {
     let explanation = story::explain(&trace, Detail::Short).unwrap();
     assert!(explanation.contains("are left out"), "{explanation}");
 
-    let step = |trace| story::first_wrong_step(&schedule, trace).unwrap().1;
+    let step = |trace| story::first_wrong_step(&schedule, trace).expect(&explanation).1;
     let deed = |step: &str| step.split(',').next().unwrap().to_owned();
     assert_eq!(deed(&step(&trace.lines)), deed(&step(&whole_trace.lines)));
 

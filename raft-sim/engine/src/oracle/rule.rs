@@ -18,8 +18,6 @@ macro_rules! rules {
         /// println!("{rule}: {}", rule.statement());
         /// ```
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[derive(serde::Serialize, serde::Deserialize)]
-        #[serde(rename_all = "kebab-case")]
         #[non_exhaustive]
         pub enum Rule { $(#[doc = $statement] $variant),+ }
 

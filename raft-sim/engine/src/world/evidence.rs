@@ -12,12 +12,12 @@ use super::{
 };
 use crate::{
     explain::evidence::{
-        self, Deviations, Evidence, Inherited, Message, Obstacle, Obstacles, Topic, internals,
-        messages,
+        self, Deviations, Evidence, Inherited, Message, Obstacle, Obstacles, Queued, Topic,
+        internals, messages,
         status::{self, Fields},
         steps,
     },
-    host::Hosted,
+    host::{Handled, Hosted},
     oracle::Observation,
     outcome::Line,
     process::{
@@ -257,7 +257,7 @@ impl Watch {
         }
 
         for input in process.peek::<Hosted>().map_or_default(Hosted::handled_late) {
-            recorder.add(&Evidence::Handles { n: host.id.0, input: (*input).into() });
+            recorder.add(&Evidence::Handles { n: host.id.0, input: queued(*input) });
         }
 
         let core = process.peek::<Core>().map(|core| NodeState::of(core.node()));
@@ -342,5 +342,18 @@ impl World<'_> {
         }
 
         self.watch.record_obstacles(all);
+    }
+}
+
+fn queued(input: Handled) -> Queued {
+    match input {
+        Handled::Message { from, label } => {
+            Queued::Message { peer: from.0, message: messages::of_label(&label) }
+        }
+        Handled::Timeout => Queued::Timeout,
+        Handled::Proposal => Queued::Proposal,
+        Handled::Read => Queued::Read,
+        Handled::SnapshotTaken => Queued::SnapshotTaken,
+        Handled::Reconfiguration => Queued::Reconfiguration,
     }
 }

@@ -265,7 +265,8 @@ impl Watch {
         };
         if let Err(broken) = check(oracles) {
             if let Some(node) = broken.node {
-                self.record_evidence(|| [Evidence::Broken { n: node.0, rule: broken.rule }]);
+                let rule = broken.rule.id();
+                self.record_evidence(|| [Evidence::Broken { n: node.0, rule: rule.to_owned() }]);
             }
             self.violation = Some(broken.violation(self.events, self.now));
             self.broken = Some(broken);

@@ -37,15 +37,15 @@ fn flaw(name: &'static str, clause: String) -> Option<Flaw> {
 /// have. An oracle knows more, for example which acknowledgements a leader has read.
 pub(super) fn mark_broken_rule(facts: &[(Ns, Evidence)], actions: &mut [Action]) {
     for (_, fact) in facts {
-        let Evidence::Broken { n, rule } = *fact else { continue };
-        let (kind, name) = match rule {
-            Rule::VoteUpToDate => (Kind::Vote, OUTDATED_VOTE),
-            Rule::CommitOwnTerm => (Kind::Commit, OLDER_COMMIT),
-            Rule::TruncateOnConflict => (Kind::Truncate, NEEDLESS_TRUNCATION),
+        let Evidence::Broken { n, rule } = fact else { continue };
+        let (kind, name) = match Rule::from_id(rule) {
+            Some(Rule::VoteUpToDate) => (Kind::Vote, OUTDATED_VOTE),
+            Some(Rule::CommitOwnTerm) => (Kind::Commit, OLDER_COMMIT),
+            Some(Rule::TruncateOnConflict) => (Kind::Truncate, NEEDLESS_TRUNCATION),
             _ => continue,
         };
 
-        let step = actions.iter_mut().rfind(|action| action.node == n && action.kind == kind);
+        let step = actions.iter_mut().rfind(|action| action.node == *n && action.kind == kind);
         if let Some(action) = step.filter(|action| action.flaw.is_none()) {
             action.flaw = Some(name);
             action.text.push_str(&format!(", against the rule {rule}"));
@@ -88,7 +88,7 @@ pub(super) struct Step<'a> {
 
 impl Step<'_> {
     fn is_checkable(&self) -> bool {
-        self.known.has_all_of(self.now.term) && !self.known.is_rewritten
+        self.known.is_present && !self.known.is_rewritten
     }
 
     /// Returns whether `nodes` are a majority of the voters before or after the step, or the voters
@@ -201,7 +201,9 @@ impl Step<'_> {
         let index = self.now.commit;
         let own = self.now.term;
         let term = logs::term_at(&self.now.log, index);
-        if !self.is_checkable() || term == 0 || index <= self.known.committed.len() as u64 {
+        // The holders of an entry are known only if the trace has the whole term.
+        let is_checkable = self.is_checkable() && self.known.has_all_of(own);
+        if !is_checkable || term == 0 || index <= self.known.committed.len() as u64 {
             return (String::new(), None);
         }
 

@@ -38,8 +38,7 @@ pub use self::{
 };
 pub use crate::subject::Topic;
 use crate::{
-    host::Handled, oracle::Rule, process::EntryId, schedule::Operation, subject::Subject,
-    units::Ns, workload::kv::Call,
+    process::EntryId, schedule::Operation, subject::Subject, units::Ns, workload::kv::Call,
 };
 
 /// The field of a trace line that holds its evidence: a string with one JSON object per line. A
@@ -92,8 +91,8 @@ pub enum Evidence {
     Output { n: u64, topic: Topic, text: String },
     /// The node crashed, and lost power if `power` is set.
     Crash { n: u64, power: bool },
-    /// The step of the node has broken `rule`.
-    Broken { n: u64, rule: Rule },
+    /// The step of the node has broken the rule with the ID `rule`.
+    Broken { n: u64, rule: String },
     /// The node exists when the trace starts in the middle of its run.
     Present { n: u64, is_up: bool },
     /// The subject of the violation that ended the run. Only the last line has this fact.
@@ -135,21 +134,6 @@ pub enum Queued {
     Read,
     SnapshotTaken,
     Reconfiguration,
-}
-
-impl From<Handled> for Queued {
-    fn from(input: Handled) -> Self {
-        match input {
-            Handled::Message { from, label } => {
-                Self::Message { peer: from.0, message: messages::of_label(&label) }
-            }
-            Handled::Timeout => Self::Timeout,
-            Handled::Proposal => Self::Proposal,
-            Handled::Read => Self::Read,
-            Handled::SnapshotTaken => Self::SnapshotTaken,
-            Handled::Reconfiguration => Self::Reconfiguration,
-        }
-    }
 }
 
 /// The last entry from before the start of a group, such as the end of a restored backup. The
