@@ -187,7 +187,7 @@ pub(super) fn print_reports(
 
     let text = if details { text::of(report) } else { brief::of(report) };
     if !output.quiet {
-        output_errors.record(print::human(&text, output.json));
+        output_errors.record(print::human(text.trim_end(), output.json));
     } else {
         // Findings were printed when they occurred, but these failures appear only in the summary.
         let problems = brief::campaign_problems(report);
@@ -269,6 +269,11 @@ impl Watch for Reporter<'_> {
 
     fn found(&mut self, finding: &Finding) {
         self.print(&finding.announcement(&self.report.program));
+    }
+
+    fn repeated(&mut self, finding: &Finding, earlier: &Finding) {
+        let (rule, id, earlier) = (finding.rule_id(), finding.fingerprint, earlier.fingerprint);
+        self.print(&format!("ALSO {rule} [{id}] has the same cause as [{earlier}]\n"));
     }
 
     fn shrinking(&mut self, so_far: &crate::fuzz::shrink::Shrunk) {

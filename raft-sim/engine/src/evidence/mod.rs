@@ -109,6 +109,10 @@ pub enum Evidence {
     Sent { n: u64, peer: u64, message: Message },
     /// The node receives a message from `peer`.
     Received { n: u64, peer: u64, message: Message },
+    /// A node that queues its inputs works on `input`, which may have arrived in an earlier event.
+    Handles { n: u64, input: Queued },
+    /// A power loss discards writes that the node had read back after a kill, and has never synced.
+    UnsyncedLost { n: u64 },
     /// An operator makes a request.
     Request { n: u64, what: Operation },
     /// The node receives another input.
@@ -117,6 +121,10 @@ pub enum Evidence {
     Output { n: u64, output: NodeOutput },
     /// The node crashed, and lost power if `power` is set.
     Crash { n: u64, power: bool },
+    /// The step of the node has broken the rule with the ID `rule`.
+    Broken { n: u64, rule: String },
+    /// The node exists when the trace starts in the middle of its run.
+    Present { n: u64, is_up: bool },
     /// The subject of the violation that ended the run. Only the last line has this fact.
     Violation(Box<Subject>),
     /// From `t` on, `all` are the obstacles other than nodes that are down.
@@ -231,6 +239,18 @@ pub enum Prompt {
     Work,
     /// A timer has expired, or a handle has made a call.
     TimerOrCall,
+}
+
+/// An input that can wait in the queue of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Queued {
+    Message { peer: u64, message: Message },
+    Timeout,
+    Proposal,
+    Read,
+    SnapshotTaken,
+    Reconfiguration,
 }
 
 /// The last entry from before the start of a group, such as the end of a restored backup. The

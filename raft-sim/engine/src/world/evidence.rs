@@ -13,10 +13,11 @@ use super::{
 use crate::{
     evidence::{
         self, Deviations, Evidence, Inherited, Meaning, Message, NodeOutput, Obstacle, Obstacles,
-        internals, messages,
+        Queued, internals, messages,
         status::{self, Fields},
         steps,
     },
+    host::{Handled, Hosted},
     oracle::Observation,
     outcome::Line,
     process::{
@@ -206,6 +207,7 @@ impl Watch {
             drops_conflicting_log: kind.liberties.drops_conflicting_log,
             merges_terms: kind.liberties.runs_tasks,
         };
+        self.deviations = declared;
         self.record_evidence(|| {
             (declared != Deviations::default()).then_some(Evidence::Deviations(declared))
         });
@@ -233,6 +235,10 @@ impl Watch {
         let Some(recorder) = self.recorder() else { return };
         if let Some(Answer::Refused { why, .. }) = answer {
             recorder.add(&rejection(host.id, &why.replace('-', " ")));
+        }
+
+        for input in process.peek::<Hosted>().map_or_default(Hosted::handled_late) {
+            recorder.add(&Evidence::Handles { n: host.id.0, input: queued(*input) });
         }
 
         let core = process.peek::<Core>().map(|core| NodeState::of(core.node()));
@@ -306,5 +312,18 @@ impl World<'_> {
         }
 
         self.watch.record_obstacles(all);
+    }
+}
+
+fn queued(input: Handled) -> Queued {
+    match input {
+        Handled::Message { from, label } => {
+            Queued::Message { peer: from.0, message: messages::of_label(&label) }
+        }
+        Handled::Timeout => Queued::Timeout,
+        Handled::Proposal => Queued::Proposal,
+        Handled::Read => Queued::Read,
+        Handled::SnapshotTaken => Queued::SnapshotTaken,
+        Handled::Reconfiguration => Queued::Reconfiguration,
     }
 }

@@ -58,7 +58,7 @@ use crate::{
     units::Ns,
     world::{
         clients::history::{Epochs, History},
-        net::Net,
+        net::{Net, streams::Streams},
     },
 };
 
@@ -129,6 +129,8 @@ struct World<'s> {
 
     hosts: Hosts,
     net: Net,
+    /// The connections between the nodes, if the system needs ordered links.
+    streams: Option<Streams>,
     versions: Versions,
     /// The options of snapshot transfers, if snapshots are transferred in chunks.
     chunks: Option<ChunkOptions>,
@@ -179,7 +181,7 @@ impl<'s> World<'s> {
         let nodes = hosts.len();
         let mixes_versions = kind.promises.operable && plan.versions != VersionPlan::default();
 
-        let mut watch = Watch::new(oracles, options.trace);
+        let mut watch = Watch::new(oracles, options.trace).within(options.trace_events.clone());
         watch.record_deviations(&kind);
 
         Self {
@@ -196,6 +198,8 @@ impl<'s> World<'s> {
             manual: Control::new(nodes),
             hosts,
             net: Net::new(nodes, plan.regions.clone()),
+            streams: (kind.liberties.ordered_links)
+                .then(|| Streams::new(nodes, plan.knobs.election_ns)),
             versions: Versions::new(mixes_versions),
             chunks: node::transfers::chunk_options(schedule),
             known_snapshots: KnownSnapshots::default(),
