@@ -64,6 +64,7 @@ const fn default_file_name(format: Format) -> &'static str {
         Format::Edn => "history.edn",
         Format::RustTest => "test.rs",
         Format::Script => "script.txt",
+        Format::Itf => "trace.itf.json",
     }
 }
 

@@ -1,4 +1,5 @@
-//! The `import` command, and `replay` for recordings. Both read what real servers recorded.
+//! The `import` command, and `replay` for recordings. Both read what real servers recorded, and
+//! `import` also reads traces of the Quint model.
 
 use std::path::Path;
 
@@ -30,9 +31,46 @@ pub(super) fn replay(args: &ReplayArgs) -> Result<Option<Exit>, CliError> {
 /// Runs the `import` command.
 ///
 /// # Errors
-/// Fails if a recording cannot be read or the trace cannot be written.
+/// Fails if an input cannot be read or the result cannot be written.
 pub(super) fn run(args: &ImportArgs) -> Result<Exit, CliError> {
-    imp::import_all(args)
+    match args.recordings.as_slice() {
+        [path] if path.extension().is_some_and(|ending| ending == "json") => {
+            import_model_trace(path, args)
+        }
+        _ => imp::import_all(args),
+    }
+}
+
+/// Writes the script for the trace of the Quint model at `path`.
+#[cfg(feature = "lab")]
+fn import_model_trace(path: &Path, args: &ImportArgs) -> Result<Exit, CliError> {
+    use super::print;
+    use crate::{export, files};
+
+    let script = export::itf::script(&files::read(path)?)
+        .map_err(|why| CliError::Malformed { path: path.to_owned(), why: why.0 })?;
+    let out = out_file(args, "script.txt");
+    files::write(&out, script.as_bytes())?;
+
+    if args.output.json {
+        let value = raft_json::json!({ "script": out, "exit": Exit::Clean.to_json() });
+        print::result(&format!("{value:#}"))?;
+    } else if !args.output.quiet {
+        print::written(&out)?;
+    }
+    Ok(Exit::Clean)
+}
+
+#[cfg(not(feature = "lab"))]
+fn import_model_trace(path: &Path, _: &ImportArgs) -> Result<Exit, CliError> {
+    let why = "this build cannot read traces of the model; rebuild raft-sim with `--features lab`";
+    Err(CliError::Malformed { path: path.to_owned(), why: why.to_owned() })
+}
+
+/// Returns the file that `--out` names. `name` is the default, also within a directory.
+#[cfg(feature = "recordings")]
+fn out_file(args: &ImportArgs, name: &str) -> std::path::PathBuf {
+    args.out.as_ref().map_or_else(|| name.into(), |out| crate::files::in_folder(out, name))
 }
 
 #[cfg(feature = "recordings")]
@@ -84,7 +122,7 @@ mod imp {
     pub(super) fn import_all(args: &ImportArgs) -> Result<Exit, CliError> {
         let without = resolve::rules(&args.without_oracle)?;
         let imported = import_without_rules(&args.recordings, &without, OracleLevel::Safety)?;
-        let out = files::in_folder(&args.out, "trace.jsonl");
+        let out = super::out_file(args, "trace.jsonl");
         // A write error is returned last, so that it does not hide the verdict.
         let saved = files::write(&out, write_trace(&imported.trace()).as_bytes());
 

@@ -5,6 +5,7 @@
 //! | `perfetto` | ui.perfetto.dev and other viewers of the Trace Event Format |
 //! | `shiviz` | ShiViz, which visualizes logs with vector clocks |
 //! | `history` | Jepsen's checkers, which read histories as EDN |
+//! | `itf` | the Quint model, whose traces it also turns into scripts |
 //! | `rust_test` | `cargo test` |
 //! | `script` | the scenario scripts of `raft-proptest` |
 //!
@@ -12,6 +13,7 @@
 //! represent either causes an error or is noted in a comment.
 
 mod history;
+pub(crate) mod itf;
 mod perfetto;
 mod rust_test;
 mod script;
@@ -35,12 +37,14 @@ pub enum Format {
     RustTest,
     /// An editable test script that repeats the run's requests and faults on `raft-core` nodes.
     Script,
+    /// The steps of the Quint model, in the Informal Trace Format.
+    Itf,
 }
 
 impl Format {
     /// All export formats.
     pub const ALL: &'static [Self] =
-        &[Self::Perfetto, Self::Shiviz, Self::Edn, Self::RustTest, Self::Script];
+        &[Self::Perfetto, Self::Shiviz, Self::Edn, Self::RustTest, Self::Script, Self::Itf];
 
     /// Returns the name used by `--to`.
     #[must_use]
@@ -51,6 +55,7 @@ impl Format {
             Self::Edn => "edn",
             Self::RustTest => "rust-test",
             Self::Script => "script",
+            Self::Itf => "itf",
         }
     }
 
@@ -58,7 +63,7 @@ impl Format {
     /// schedule to be run.
     #[must_use]
     pub const fn needs_only_trace(self) -> bool {
-        matches!(self, Self::Perfetto | Self::Shiviz)
+        matches!(self, Self::Perfetto | Self::Shiviz | Self::Itf)
     }
 }
 
@@ -97,7 +102,7 @@ pub fn run(run: &Run<'_>, format: Format) -> Result<String, Refused> {
         Format::Edn => history::edn(run.outcome),
         Format::RustTest => Ok(rust_test::test(run)),
         Format::Script => script::script(run),
-        Format::Perfetto | Format::Shiviz => {
+        Format::Perfetto | Format::Shiviz | Format::Itf => {
             let options =
                 crate::outcome::RunOptions { without: run.without.to_vec(), ..Default::default() };
             trace(&Trace::of_run(run.system, run.schedule, &options, run.outcome), format)
@@ -119,6 +124,7 @@ pub fn trace(stored: &Trace, format: Format) -> Result<String, Refused> {
     match format {
         Format::Perfetto => Ok(perfetto::events(schedule, &stored.lines)),
         Format::Shiviz => Ok(shiviz::log(schedule, &stored.lines)),
+        Format::Itf => itf::trace(&stored.lines),
         other => Err(Refused(format!(
             "the {} format needs a replay of the run; a trace alone is not enough",
             other.name()

@@ -192,3 +192,47 @@ fn an_impossible_export_is_rejected_with_the_reason() {
         assert!(ran.err.contains(expected), "{ran:?}");
     }
 }
+
+#[test]
+fn itf_names_the_steps_of_an_election() {
+    // `.ci/extra/model` validates such traces with Quint.
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(
+        dir.path().join("s.txt"),
+        "cluster nodes=(1,2) disk=auto; mute all; elect n1\n----\n",
+    )
+    .unwrap();
+    assert_eq!(run(dir.path(), "run s.txt --out ran").code, Some(0));
+    let ran = run(dir.path(), "export ran/trace.jsonl --to itf");
+
+    let file: Value = raft_json::from_str(&ran.out).unwrap();
+    let states = file["states"].as_array().unwrap();
+    let steps = states.iter().flat_map(|state| state["steps"].as_array().unwrap());
+    let tags: Vec<&str> = steps.take(13).map(|step| step["tag"].as_str().unwrap()).collect();
+    assert_eq!(
+        tags.join(" "),
+        "Start Restart Use Restart Use Campaign Sync Send Receive AdoptTerm Grant Sync Send"
+    );
+}
+
+#[test]
+fn a_trace_of_the_model_becomes_a_script() {
+    let dir = tempfile::tempdir().unwrap();
+    let import = |states: &str| {
+        fs::write(dir.path().join("t.itf.json"), format!(r#"{{"states":[{states}]}}"#)).unwrap();
+        run(dir.path(), "import t.itf.json")
+    };
+    let begin = r##"{"m::move":{"tag":"Begin","value":{"nodes":{"#set":[{"#bigint":"1"}]}}}}"##;
+    let query =
+        r##"{"m::move":{"tag":"Query","value":{"n":{"#bigint":"1"},"peer":{"#bigint":"0"}}}}"##;
+
+    assert_eq!(import(&format!("{begin},{query}")).code, Some(0));
+    let script = fs::read_to_string(dir.path().join("script.txt")).unwrap();
+    assert!(script.contains("cluster nodes=(1) ") && script.contains("try read n1"), "{script}");
+    assert_eq!(run(dir.path(), "run script.txt").code, Some(0));
+
+    for (states, cause) in [("", "no states"), (query, "`Begin`"), ("{}", "no variable `move`")] {
+        let ran = import(states);
+        assert!(ran.code != Some(0) && ran.err.contains(cause), "{ran:?}");
+    }
+}

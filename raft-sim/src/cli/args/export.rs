@@ -14,7 +14,8 @@ pub struct ExportArgs {
     #[allow(missing_docs, reason = "a flattened struct's text would become help text")]
     pub subject: SubjectArgs,
     /// Output format: perfetto (trace viewer), shiviz (log with vector clocks), edn (Jepsen
-    /// history), rust-test (regression test) or script (raft-proptest scenario).
+    /// history), rust-test (regression test), script (raft-proptest scenario) or itf (steps of the
+    /// Quint model).
     #[arg(long, env = "RAFT_SIM_TO", value_name = "FORMAT")]
     pub to: String,
     /// Write to this file instead of stdout. If the path is a directory, a file is created in it.

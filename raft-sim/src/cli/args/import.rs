@@ -10,12 +10,13 @@ use super::OutputArgs;
 #[derive(Clone, Debug, Args)]
 #[non_exhaustive]
 pub struct ImportArgs {
-    /// Recordings from the servers of one cluster, or directories that contain them.
-    #[arg(required = true, value_name = "DIR")]
+    /// Recordings from the servers of one cluster, or directories that contain them. Or one trace
+    /// of the Quint model, whose name ends in .itf.json.
+    #[arg(required = true, value_name = "PATH")]
     pub recordings: Vec<PathBuf>,
-    /// Write the combined trace to this file.
-    #[arg(long, env = "RAFT_SIM_OUT", value_name = "FILE", default_value = "trace.jsonl")]
-    pub out: PathBuf,
+    /// Write to this file [default: trace.jsonl for recordings, script.txt for a trace of the model].
+    #[arg(long, env = "RAFT_SIM_OUT", value_name = "FILE")]
+    pub out: Option<PathBuf>,
     /// Do not check these rules (comma-separated rule IDs, such as election-safety).
     #[arg(long, env = "RAFT_SIM_WITHOUT_ORACLE", value_name = "ID", value_delimiter = ',')]
     pub without_oracle: Vec<String>,

@@ -66,7 +66,8 @@ pub enum Command {
     /// Convert a run to the format of another tool, or to a regression test.
     #[cfg(feature = "lab")]
     Export(ExportArgs),
-    /// Combine recordings from real servers into one trace, and check the safety rules on it.
+    /// Combine recordings from real servers into one trace and check the safety rules on it, or turn
+    /// a trace of the Quint model into a scenario script.
     Import(ImportArgs),
     /// Combine the reports of several `fuzz --shard` jobs into one.
     Merge(MergeArgs),

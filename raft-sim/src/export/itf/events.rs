@@ -1,0 +1,176 @@
+//! Names the steps of the model that the events of a run consist of.
+//!
+//! Within an event, a node first receives its input, then changes its state, and then emits outputs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft_json::Value;
+
+use super::{
+    node::Node,
+    step::{Kind, Set, Step},
+};
+use crate::{
+    explain::evidence::{self, Evidence, Field, Message, NodeInput, NodeOutput},
+    outcome::Line,
+};
+
+/// Everything that identifies a message. Recordings do not number their messages, so a node
+/// receives the latest of the messages that look alike.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Label {
+    link: (u64, u64),
+    id: Option<u64>,
+    kind: String,
+    term: u64,
+    entries: Option<(u64, u64)>,
+    accepts: Option<bool>,
+    round: Option<u64>,
+}
+
+impl Label {
+    fn new(link: (u64, u64), message: Message) -> Self {
+        let Message { id, kind, term, entries, accepts, round, .. } = message;
+        Self { link, id, kind, term, entries, accepts, round }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Translator {
+    nodes: BTreeMap<u64, Node>,
+    initial_voters: Option<Vec<u64>>,
+    sent: u64,
+    messages: BTreeMap<Label, u64>,
+    /// For a sender, a receiver and a snapshot's index, the latest transfer in each term.
+    transfers: BTreeMap<(u64, u64, u64), BTreeMap<u64, u64>>,
+    /// The pending linearizable reads, as pairs of a node and an operation.
+    reads: BTreeSet<(u64, u64)>,
+}
+
+impl Translator {
+    /// Returns the first step of the run, which names all nodes that have appeared so far.
+    pub(super) fn start(&self) -> Option<Step> {
+        let nodes = Set { members: self.nodes.keys().copied().collect() };
+        Some(Step::Start { nodes, voters: Set { members: self.initial_voters.clone()? } })
+    }
+
+    /// Returns the steps of `line`, or the reason why the model cannot follow the run any further.
+    pub(super) fn steps_of(&mut self, line: &Line) -> Result<Vec<Step>, &'static str> {
+        let facts: Vec<Evidence> = evidence::of(&line.rest).collect();
+
+        // The kind of a message depends on the role of its sender, so the views are read first.
+        if let Some(view) = line.rest.get("view") {
+            self.see_view(line.n, view.clone())?;
+        }
+        for fact in &facts {
+            if let Evidence::View { n, view } = fact {
+                self.see_view(*n, view.clone())?;
+            }
+        }
+
+        let mut steps = Vec::new();
+        for fact in facts {
+            self.see(line.n, fact, &mut steps)?;
+        }
+        for node in self.nodes.values_mut() {
+            node.catch_up(&mut steps);
+        }
+        Ok(steps)
+    }
+
+    fn node(&mut self, n: u64) -> &mut Node {
+        self.nodes.entry(n).or_insert_with(|| Node::new(n))
+    }
+
+    fn see_view(&mut self, n: u64, view: Value) -> Result<(), &'static str> {
+        let view = raft_json::from_value(view).map_err(|_| "a node's view is malformed")?;
+        self.node(n).see_view(view);
+        Ok(())
+    }
+
+    /// Takes in one fact of an event at the node `at`.
+    fn see(&mut self, at: u64, fact: Evidence, steps: &mut Vec<Step>) -> Result<(), &'static str> {
+        match fact {
+            Evidence::Rewritten {} | Evidence::Input { input: NodeInput::Recovery, .. } => {
+                return Err("an operator forces a recovery");
+            }
+            Evidence::Inherited(_) => return Err("a node starts from entries that the run lacks"),
+
+            Evidence::Log { n, from, terms } => self.node(n).see_log(from, &terms),
+            Evidence::Base { n, terms } => self.node(n).see_snapshot(&terms),
+            Evidence::Durable { n, hard, from, terms } => {
+                self.node(n).see_disk(hard, from, &terms, steps)
+            }
+            Evidence::Crash { n, .. } | Evidence::Down { n, .. } => self.node(n).crash(steps),
+            Evidence::Status { n, fields } => {
+                for (field, value) in fields {
+                    if field == Field::Voters && !value.nodes().is_empty() {
+                        self.initial_voters.get_or_insert_with(|| value.nodes().to_vec());
+                    }
+                    self.node(n).see_field(field, &value);
+                }
+            }
+
+            Evidence::Sent { n, peer, message } => {
+                let (kind, index) = classify(&message, self.node(n).is_or_was_leader());
+                let id = self.send((n, peer), kind, message.term, index);
+                self.messages.insert(Label::new((n, peer), message), id);
+            }
+            Evidence::Received { n, peer, message } => {
+                let id = self.messages.get(&Label::new((peer, n), message)).copied().unwrap_or(0);
+                steps.push(Step::Receive { n, id });
+            }
+            Evidence::Output { n, output: NodeOutput::SendSnapshot { to, snapshot, .. } } => {
+                let term = self.node(n).term();
+                let id = self.send((n, to), Kind::Append, term, 0);
+                self.transfers.entry((n, to, snapshot.index)).or_default().insert(term, id);
+            }
+            Evidence::Input { n, input: NodeInput::SnapshotReceived { from, snapshot } } => {
+                let transfers = self.transfers.get(&(from, n, snapshot.index));
+                let ids = transfers.into_iter().flat_map(BTreeMap::values);
+                steps.extend(ids.map(|&id| Step::Receive { n, id }));
+            }
+
+            Evidence::Apply { n, first, last } => {
+                self.node(n).output(Step::Apply { n, first, last });
+            }
+            Evidence::Output { n, output: NodeOutput::Install { index } } => {
+                self.node(n).output(Step::Load { n, index });
+            }
+            Evidence::ReadLevel { op, level } if level == "linearizable" => {
+                self.reads.insert((at, op));
+                steps.push(Step::BeginRead { n: at, op });
+            }
+            Evidence::Answer { n, op } if self.reads.remove(&(n, op)) => {
+                self.node(n).output(Step::AnswerRead { n, op });
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Adds a message to the outputs of its sender, and returns its id.
+    fn send(&mut self, (from, to): (u64, u64), kind: Kind, term: u64, index: u64) -> u64 {
+        self.sent += 1;
+        let id = self.sent;
+        self.node(from).output(Step::Send { id, kind, from, to, term, index });
+        id
+    }
+}
+
+/// Returns the kind that `message` has in the model, and the log index that it states.
+fn classify(message: &Message, is_from_leader: bool) -> (Kind, u64) {
+    let index = message.entries.map_or(0, |(_, last)| last);
+    let is_granted = message.accepts != Some(false);
+    let kind = match message.kind.as_str() {
+        "pre-vote" => Kind::PreVoteRequest,
+        "pre-vote-reply" if is_granted => Kind::PreVote,
+        "request-vote" => Kind::VoteRequest,
+        "vote-reply" if is_granted => Kind::Vote,
+        "append" | "heartbeat" | "snapshot" | "install-meta" | "timeout-now" => Kind::Append,
+        "read-index-reply" if is_from_leader => Kind::Append,
+        "append-reply" => Kind::Ack,
+        _ => Kind::Notice,
+    };
+    (kind, index)
+}
