@@ -78,3 +78,22 @@ function checker() {
   all('summary')[0].click();
   expect(all('.near').some((row) => row.checkVisibility()), 'a click shows the neighbours');
 }
+
+// The page was opened with the address `#event=40&hide=3`.
+function address() {
+  const rows = () => all('#nodes td.name').map((cell) => cell.textContent).join(' ');
+  expect(byId('when').textContent.startsWith('number 40 '), 'the address selects its event');
+  expect(rows() === 'n1 n2 n4 n5' && !lanes.has(3), 'the address hides a node');
+  all('#shown input')[2].click();
+  expect(rows() === 'n1 n2 n3 n4 n5' && lanes.has(3), 'a click shows the node again');
+
+  // At the end of the last part, n5 has replicated its three entries to n2.
+  press('End');
+  const gauges = all('#nodes td.gauges').map((cell) => cell.textContent);
+  expect(/^n5 has match 3, next 4 · timer (in \d+ ms|due)$/.test(gauges[1]), `${gauges[1]} describes n2`);
+  expect(gauges[4] === '', 'a leader has no election timer');
+
+  for (const box of all('#shown input')) box.click();
+  draw();
+  expect(rows() === '', 'all nodes can be hidden');
+}

@@ -97,6 +97,8 @@ pub enum Evidence {
     View { n: u64, view: Value },
     /// The parts of a node's state that changed. A part that is gone has its usual value.
     Status { n: u64, fields: Vec<(Field, Meaning)> },
+    /// The next timer of a node that does not lead now expires at the world time `at`, or never.
+    Timer { n: u64, at: Option<Ns> },
     /// The log in memory was replaced from index `from` on.
     Log { n: u64, from: u64, terms: Terms },
     /// The log now starts after a snapshot, which covers entries with these terms.

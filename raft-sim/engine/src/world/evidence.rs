@@ -43,6 +43,7 @@ pub struct Recorder {
     time: Ns,
 
     reported: BTreeMap<(NodeId, Group), Fields>,
+    timers: BTreeMap<NodeId, Option<Ns>>,
     obstacles: Option<Obstacles>,
     inherited: Inherited,
     /// Whether commands are records of the state machine layer.
@@ -93,6 +94,13 @@ impl Recorder {
             }
         }
         self.report(node, Group::Memory, fields);
+    }
+
+    /// Records that the next timer of `node` expires `at` this time, if that has changed.
+    fn timer(&mut self, node: NodeId, at: Option<Ns>) {
+        if self.timers.insert(node, at) != Some(at) {
+            self.add(&Evidence::Timer { n: node.0, at });
+        }
     }
 
     /// Records the obstacles that exist at `now`, if they have changed.
@@ -247,6 +255,9 @@ impl Watch {
             (fixed.as_ref().unwrap_or(&host.view), process.deadline().is_some()),
             core.as_ref(),
         );
+        if host.view.role != raft_core::Role::Leader {
+            recorder.timer(host.id, process.deadline().map(|local| host.clock.world(local)));
+        }
     }
 
     /// Records an output of `node` that is about to be executed. `has_sessions` specifies whether

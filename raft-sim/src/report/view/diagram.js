@@ -5,8 +5,8 @@ const pen = canvas.getContext('2d');
 const LEFT = 44, RIGHT = 24, STRIP = 19, AXIS = 26, BADGE = 9;
 const LANE = run.nodes.length > 3 ? 44 : 60;
 const TOP = 22 + run.rows * STRIP;
-const lanes = new Map(run.nodes.map((node, at) => [node, TOP + 34 + at * LANE]));
-const bottom = TOP + 56 + (run.nodes.length - 1) * LANE;
+// The height of each shown node's line, and of the axis.
+let lanes = new Map(), bottom = 0;
 const FONT = '12px system-ui, sans-serif';
 
 // `from` and `span` give the visible part of the run, on a scale from 0 to 1.
@@ -19,7 +19,8 @@ let badges = [];
 // A copy of `canvas.clientWidth`, which is too slow to read for every event.
 let canvasWidth = 0;
 
-const isShown = (at) => view.heartbeats || events[at][4] !== HEARTBEAT || explained.has(at);
+const isShown = (at) => !hidden.has(events[at][1])
+  && (view.heartbeats || events[at][4] !== HEARTBEAT || explained.has(at));
 const width = () => canvasWidth - LEFT - RIGHT;
 const x = (at) => LEFT + (places[at] - view.from) / view.span * width();
 const placeOf = (pixel) => view.from + (pixel - LEFT) / width() * view.span;
@@ -27,11 +28,13 @@ const firstAt = (place) => bisect(events.length, (at) => places[at] >= place);
 const duration = Math.max(1, run.end, events.at(-1)?.[0] ?? 1);
 
 function layOut() {
+  lanes = new Map(shownNodes().map((node, at) => [node, TOP + 34 + at * LANE]));
+  bottom = TOP + 56 + (lanes.size - 1) * LANE;
   const weights = Float64Array.from(events, (_, at) => Number(isShown(at)));
   if (view.spacing === 'explained' && sentences.length) {
     // Give the explained events most of the width, however many other events there are.
     const others = weights.reduce((sum, weight) => sum + weight);
-    weights.forEach((weight, at) => { weights[at] = weight * sentences.length / others / 2; });
+    weights.forEach((weight, at) => { weights[at] = weight * sentences.length / (others || 1) / 2; });
     for (const sentence of sentences) {
       for (const at of sentence.events) {
         weights[at] += 0.4 / sentence.events.length;
@@ -60,7 +63,7 @@ function draw() {
   pen.scale(ratio, ratio);
   pen.font = FONT;
   pen.textBaseline = 'middle';
-  for (const node of run.nodes) label(`n${node}`, 10, lanes.get(node), colours.text);
+  for (const [node, y] of lanes) label(`n${node}`, 10, y, colours.text);
   if (!events.length) return;
   pen.beginPath();
   pen.rect(LEFT - BADGE, 0, canvasWidth, canvas.clientHeight);
@@ -143,7 +146,7 @@ function drawBands(bands, colour) {
     const { row, nodes = [], text } = band;
     const [start, end] = edges(band);
     const left = Math.max(LEFT - BADGE, start), length = Math.max(2, end - left), top = 22 + row * STRIP;
-    if (length > 2) for (const node of nodes) shade.rect(left, lanes.get(node) - 20, length, 40);
+    if (length > 2) for (const [node, y] of lanes) if (nodes.includes(node)) shade.rect(left, y - 20, length, 40);
     pen.fillStyle = colour;
     pen.fillRect(left, top, length, 3);
     const room = (nextInRow.get(row) ?? canvasWidth) - left - 6;
@@ -162,8 +165,8 @@ function drawBands(bands, colour) {
 }
 
 function drawLanes(first, last) {
-  for (const node of run.nodes) {
-    const y = lanes.get(node), list = changes.get(node);
+  for (const [node, y] of lanes) {
+    const list = changes.get(node);
     for (let k = Math.max(0, bisect(list.length, (k) => list[k].at > first) - 1); list[k]?.at <= last;) {
       const { role, term, at } = list[k];
       while (list[k]?.role === role && list[k].term === term) k++;
@@ -186,9 +189,12 @@ function drawLanes(first, last) {
   }
 }
 
+// Returns the event that sent the message of the event `at`, or -1 if no shown node did.
+const visibleSender = (at) => (lanes.has(events[events[at][3]]?.[1]) ? events[at][3] : -1);
+
 // Adds the event `at` to `path`: an arrow if it receives a message, and otherwise a short tick.
 function trace(path, at, hasHead) {
-  const [, node, , sent] = events[at];
+  const node = events[at][1], sent = visibleSender(at);
   if (!lanes.has(node)) return;
   const x1 = x(at), y = lanes.get(node);
   const [x0, y0] = sent >= 0 ? [x(sent), lanes.get(events[sent][1])] : [x1, y - 12];
@@ -238,7 +244,7 @@ function labelEntries(first, last) {
   const taken = new Map();
   for (let at = first; at < last; at++) {
     const [, node, , sent, , indexes] = events[at];
-    if (!indexes || sent < 0 || !(isSparse || explained.has(at))) continue;
+    if (!indexes || visibleSender(at) < 0 || !lanes.has(node) || !(isSparse || explained.has(at))) continue;
     const y0 = lanes.get(events[sent][1]), y1 = lanes.get(node);
     const y = y0 + Math.sign(y1 - y0) * 20, left = x(sent) + (x(at) - x(sent)) * (y - y0) / (y1 - y0) + 5;
     if (left < taken.get(y)) continue;
@@ -267,7 +273,8 @@ function drawBadges() {
   const taken = new Map();
   pen.font = '600 11px system-ui, sans-serif';
   for (const sentence of sentences.toSorted((one, other) => other.event - one.event || other.number - one.number)) {
-    const wanted = x(sentence.event), y = (lanes.get(events[sentence.event][1]) ?? lanes.get(run.nodes[0])) - 20;
+    if (hidden.has(events[sentence.event][1])) continue;
+    const wanted = x(sentence.event), y = (lanes.get(events[sentence.event][1]) ?? TOP + 34) - 20;
     const left = Math.min(wanted, (taken.get(y) ?? Infinity) - 2 * BADGE - 1);
     const isKept = sentence.faulty || sentence === view.sentence;
     if (wanted < LEFT - BADGE || wanted > canvasWidth || (wanted - left > 5 * BADGE && !isKept)) continue;

@@ -33,9 +33,25 @@ function describe(state, isBrief) {
   return `${state.role === 'Leader' ? '★ ' : ''}${role} in term ${state.term}${vote}${saved}`;
 }
 
-// Appends a table with the state of every node after the event `at`.
+// Describes the timer of `node` after the event `at`, and the indexes that each leader has for it.
+function describeGauges(node, at) {
+  const parts = [];
+  for (const leader of run.nodes.filter((other) => stateAt(other, at)?.role === 'Leader')) {
+    const match = gauge(`match ${leader} ${node}`, at), next = gauge(`next ${leader} ${node}`, at);
+    if (match !== null) parts.push(`n${leader} has match ${match}, next ${next}`);
+  }
+  const role = stateAt(node, at)?.role, timer = gauge(`timer ${node}`, at);
+  if (role && role !== 'Leader' && role !== 'down' && timer !== null) {
+    const left = timer - events[at][0];
+    parts.push(left > 0 ? `timer in ${clock(left)}` : 'timer due');
+  }
+  return parts.join(' · ');
+}
+
+// Appends a table with the state of every shown node after the event `at`.
 function addLogs(parent, at, isBrief) {
-  const states = run.nodes.map((node) => stateAt(node, at));
+  const nodes = shownNodes();
+  const states = nodes.map((node) => stateAt(node, at));
   const columns = columnsOf(states.filter(Boolean), isBrief ? 6 : 16);
   const table = add(parent, 'table');
   const head = table.insertRow();
@@ -44,7 +60,7 @@ function addLogs(parent, at, isBrief) {
   states.forEach((state, row) => {
     const line = table.insertRow();
     line.className = { Leader: 'leader', down: 'down' }[state?.role] ?? '';
-    add(line, 'td', `n${run.nodes[row]}`, 'name');
+    add(line, 'td', `n${nodes[row]}`, 'name');
     for (const [first, last] of columns) {
       const cell = add(line, 'td', '', line.cells.length === 1 ? 'first' : '');
       const term = state && termAt(state.log, last);
@@ -60,6 +76,7 @@ function addLogs(parent, at, isBrief) {
     const length = state?.log.reduce((sum, [, count]) => sum + count, 0);
     const end = length && length < columns[0][0] ? ` (log ends at ${length})` : '';
     add(line, 'td', describe(state, isBrief) + end, 'state');
+    if (!isBrief) add(line, 'td', describeGauges(nodes[row], at), 'state gauges');
   });
 }
 

@@ -3,6 +3,7 @@
 //! The descriptions of events are generated here, using [`story`]. The page's scripts draw them.
 
 mod bands;
+mod gauges;
 
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -169,6 +170,7 @@ fn data(schedule: &Schedule, trace: &Trace, explanation: &Explanation<'_>) -> Va
         "operations": operations,
         "rows": rows,
         "changes": changes,
+        "gauges": gauges::of(lines),
         "events": events,
     })
 }

@@ -37,10 +37,44 @@ function select(at, sentence = sentences.findLast((one) => one.events.includes(a
   for (const stage of stages) stage.button.setAttribute('aria-current', stage.event === at);
   sentence?.button.scrollIntoView({ block: 'nearest' });
   const [time, , text] = events[at];
-  byId('when').textContent = `number ${run.numbers?.[at] ?? run.first + at} at ${clock(time, 1e3)}`;
+  byId('when').textContent = `number ${numberOf(at)} at ${clock(time, 1e3)}`;
   byId('event').textContent = text;
   byId('nodes').replaceChildren();
   addLogs(byId('nodes'), at, false);
+  writeAddress();
+}
+
+// The address names the selected event and the hidden nodes, as in `#event=120&hide=2,3`.
+let addressTimer;
+function writeAddress() {
+  const address = `#event=${numberOf(view.cursor)}${hidden.size ? `&hide=${[...hidden].join(',')}` : ''}`;
+  // Browsers limit how often a page may change its address, and a held key would exceed that.
+  clearTimeout(addressTimer);
+  addressTimer = setTimeout(() => history.replaceState(null, '', address), 100);
+}
+
+function followAddress() {
+  const wanted = new URLSearchParams(location.hash.slice(1));
+  const hide = wanted.get('hide')?.split(',') ?? [];
+  for (const box of byId('shown').querySelectorAll('input')) box.checked = !hide.includes(box.value);
+  applyNodes();
+  if (wanted.has('event')) select(events.findIndex((_, at) => String(numberOf(at)) === wanted.get('event')));
+}
+
+function applyNodes() {
+  hidden.clear();
+  for (const box of byId('shown').querySelectorAll('input:not(:checked)')) hidden.add(Number(box.value));
+  addStages();
+  applyControls();
+  select(view.cursor, view.sentence);
+}
+
+function addNodeSwitches() {
+  for (const node of run.nodes) {
+    const label = add(byId('shown'), 'label');
+    Object.assign(add(label, 'input'), { type: 'checkbox', checked: true, value: node, onchange: applyNodes });
+    label.append(`n${node} `);
+  }
 }
 
 function selectSentence(sentence) {
@@ -91,6 +125,7 @@ function addSentences() {
 }
 
 function addStages() {
+  byId('stages').replaceChildren();
   byId('history').hidden = !stages.length;
   byId('history').firstChild.textContent = `The logs at the end of ${run.captions.length ? 'each part of the script' : 'the last terms with a leader'}`;
   for (const stage of stages) {
@@ -205,7 +240,10 @@ byId('conclusion').classList.toggle('broken', run.broken);
 if (run.scripted) byId('spacing').value = 'even';
 addSentences();
 addStages();
+addNodeSwitches();
 readColours();
 applyControls();
 openOnExplanation();
+if (location.hash) followAddress();
+addEventListener('hashchange', followAddress);
 draw();

@@ -38,6 +38,17 @@ function stateAt(node, at) {
   return list[bisect(list.length, (k) => list[k].at > at) - 1];
 }
 
+// Returns the value with this name after the event `at`, or null if it has none.
+function gauge(name, at) {
+  const list = run.gauges[name] ?? [];
+  return list[bisect(list.length, (k) => list[k][0] > at) - 1]?.[1] ?? null;
+}
+
+// The nodes that the user has hidden.
+const hidden = new Set();
+const shownNodes = () => run.nodes.filter((node) => !hidden.has(node));
+const numberOf = (at) => run.numbers?.[at] ?? run.first + at;
+
 // Formats a time in nanoseconds precisely enough to show a difference of `step`.
 function clock(ns, step = 1e6) {
   const [unit, name] = ns < 1e9 ? [1e6, 'ms'] : [1e9, 's'];
