@@ -17,5 +17,8 @@ jobs:
       - name: Toolchain
         run: rustup toolchain install stable --profile minimal --component clippy --component rustfmt && rustup default stable
       - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - name: Everything
         run: .ci/run

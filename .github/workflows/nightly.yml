@@ -42,6 +42,10 @@ jobs:
         with:
           # The checks of upgrades and of the public interface build older commits.
           fetch-depth: 0
+      - uses: actions/setup-node@v6
+        if: matrix.script == 'model'
+        with:
+          node-version: 26
       - name: Tools
         run: |
           rustup toolchain install stable --profile minimal --component clippy --component rustfmt
