@@ -15,9 +15,9 @@ use crate::{
     outcome::Line,
 };
 
-/// Everything that identifies a message. Recordings do not number their messages, so a node
-/// receives the latest of the messages that look alike.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// Everything that identifies a message. Recorded messages have no number, and those that a fault
+/// replays lose theirs. A node then receives the latest of the messages that look alike.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Label {
     link: (u64, u64),
     id: Option<u64>,
@@ -114,11 +114,17 @@ impl Translator {
             Evidence::Sent { n, peer, message } => {
                 let (kind, index) = classify(&message, self.node(n).is_or_was_leader());
                 let id = self.send((n, peer), kind, message.term, index);
-                self.messages.insert(Label::new((n, peer), message), id);
+                let label = Label::new((n, peer), message);
+                self.messages.insert(Label { id: None, ..label.clone() }, id);
+                self.messages.insert(label, id);
             }
             Evidence::Received { n, peer, message } => {
-                let id = self.messages.get(&Label::new((peer, n), message)).copied().unwrap_or(0);
-                steps.push(Step::Receive { n, id });
+                let mut label = Label::new((peer, n), message);
+                if !self.messages.contains_key(&label) {
+                    label.id = None;
+                }
+                steps
+                    .push(Step::Receive { n, id: self.messages.get(&label).copied().unwrap_or(0) });
             }
             Evidence::Output { n, output: NodeOutput::SendSnapshot { to, snapshot, .. } } => {
                 let term = self.node(n).term();
