@@ -17,11 +17,10 @@ use raft_core::rsm::{
     Refusal,
     machines::{KvAnswer, KvQuery, KvReply},
 };
-use raft_runtime::{Error, Handle, Never, ReadLevel};
+use raft_runtime::{Error, EventId, Handle, Never, ReadLevel};
 
 use crate::{
     error::Trouble,
-    event_id::EventId,
     machine::{
         Answer, Changes, Entry,
         Extended::{Added, Base},
@@ -69,7 +68,9 @@ impl fmt::Display for Failure {
                 f,
                 "{feature} needs version 2, and the cluster runs version 1; run `kv raise-version`"
             ),
-            Self::Gap(gap) => gap.fmt(f),
+            Self::Gap(gap) => {
+                write!(f, "{gap}; read the keys again, and watch after the revision of that read")
+            }
             Self::ListExpired => f.write_str(
                 "the server no longer knows the keys as they were at the list's first page; start \
                  the list again, or list fewer keys",

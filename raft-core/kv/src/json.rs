@@ -12,10 +12,10 @@ use raft_core::{
     rsm::machines::{Changed, Expect, Guard},
 };
 use raft_json::{Map, Value, json};
+use raft_runtime::EventId;
 
 use crate::{
     api::parse_ttl,
-    event_id::EventId,
     machine::{Entry, Event, Operation, Outcome, Transaction, Usage},
     quota,
     unique_fields::UniqueFields,

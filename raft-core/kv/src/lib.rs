@@ -11,7 +11,6 @@ pub mod commands;
 pub mod demo;
 pub mod disk_faults;
 mod error;
-mod event_id;
 mod http;
 mod json;
 pub mod machine;

@@ -4,7 +4,7 @@ use std::{fmt, io, sync::Arc};
 
 use raft_core::{
     client::{Never, SessionEnd},
-    rsm::{DatabaseError, NotArmed, Refusal},
+    rsm::{DatabaseError, EventId, Gap, NotArmed, Refusal},
 };
 
 use crate::{boundary::Panic, store::StoreError};
@@ -20,7 +20,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The configuration is invalid.
+    /// The configuration or an argument is invalid.
     #[error("{0}")]
     Config(String),
     /// The operating system reported an error.
@@ -80,6 +80,15 @@ pub enum Error {
     /// The reader of [`Handle::applied`](crate::Handle::applied) has fallen too far behind.
     #[error("applied commands were dropped because they were not read in time; subscribe again")]
     Lagged,
+    /// The reader of a [`Feed`](crate::Feed) cannot continue without missing events.
+    #[error("{0}; read the state again, and continue from `Handle::feed_end`")]
+    Gap(Gap),
+    /// The event with this id was too large for a frame, or could not be encoded or decoded.
+    #[error(
+        "the event {0} is too large, or cannot be encoded or decoded; upgrade the reader, or skip the \
+         event by starting a feed after this id"
+    )]
+    UnreadableEvent(EventId),
     /// The call needs the handle of a server, but this handle has no replica in this process. The
     /// handle of a named group also returns this for calls that concern its host, such as `metrics`.
     #[error("this call works only on a handle whose replica is in this process")]
@@ -94,6 +103,16 @@ pub enum Error {
 impl Error {
     pub(crate) fn unexpected_reply() -> Self {
         Self::Unknown("the server sent a reply of the wrong kind".into())
+    }
+
+    /// Converts the refusal of a write that names its session by an id.
+    pub(crate) const fn of_refusal(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::SessionEnded | Refusal::NoSuchSession => {
+                Self::SessionEnded(SessionEnd::Expired)
+            }
+            refusal => Self::Refused(refusal),
+        }
     }
 
     /// Converts the error of one step into that of a call whose earlier steps may have taken effect.

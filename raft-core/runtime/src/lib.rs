@@ -30,6 +30,7 @@ struct Readme;
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/build/tutorial.md")]
 #[doc = include_str!("../../../docs/build/upgrades.md")]
+#[doc = include_str!("../../../docs/build/services.md")]
 struct Tutorial;
 
 /// Runs the examples in the pages on many groups as doctests.
@@ -81,7 +82,8 @@ pub use console::{AdminCommand, Console, MemberChange};
 pub use engine::Observer;
 pub use error::{Error, Result};
 pub use handle::{
-    Admin, AppliedCommands, Backup, Handle, Leadership, Runtime, ServerStatus, Session, Watch,
+    Admin, AppliedCommands, Backup, Emits, Feed, Handle, Leadership, Runtime, ServerStatus,
+    Session, SharedSession, Watch,
 };
 #[cfg(feature = "io")]
 pub use log::{LogFormat, LogLevel, log_to_stderr, log_to_stderr_as, log_to_stderr_at};
@@ -96,8 +98,8 @@ pub use raft_core::{
     self, ConfigAction, ConfigChange, LogIndex, NodeId, ReadLevel, Role, Term,
     client::{Never, SessionEnd},
     rsm::{
-        Applying, DatabaseError, Encoding, Format, Limits, Machine, Plain, Scope, SessionId,
-        StateDigest, machines,
+        Applying, DatabaseError, Encoding, EventId, Format, Gap, Limits, Machine, Plain, Position,
+        Scope, SessionId, StateDigest, machines,
     },
 };
 #[cfg(feature = "io")]

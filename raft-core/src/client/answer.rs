@@ -10,7 +10,10 @@ use core::fmt;
 use crate::{
     ChangeError, ConfigAction, ConfigChange, ConfigExpect, Incarnation, LogIndex, NodeId,
     ProposeError, ReadError, ReadRequest, Readiness, Term,
-    rsm::{Fired, Machine, NotArmed, Refusal, Response, WatchId, Write, WriteError},
+    rsm::{
+        EventId, EventPage, Fired, Gap, Machine, NotArmed, Position, Refusal, Response, WatchId,
+        Write, WriteError,
+    },
 };
 
 pub(super) type RequestOf<M> = Request<<M as Machine>::Command, <M as Machine>::Query>;
@@ -40,6 +43,17 @@ pub enum Request<C, Q> {
     CheckWatches(Vec<(WatchId, LogIndex)>),
     /// Asks for the list of the group's members.
     Members,
+    /// Asks for the next events in the feed of a group of `raft-runtime`.
+    #[doc(hidden)]
+    Events {
+        /// `None` asks only for the end of the feed.
+        after: Option<Box<EventId>>,
+        bytes_max: u64,
+    },
+    /// Asks for an empty page, which a server may delay for up to `wait_ns` while it has no event `after`
+    /// the position.
+    #[doc(hidden)]
+    AwaitEvents { after: Position, wait_ns: u64 },
 }
 
 /// A server's answer to a [`Request`]. `R` and `A` are the state machine's reply and query answer
@@ -103,6 +117,9 @@ pub enum Answer<R, A> {
         /// Whether this attempt may have had an effect on the other commands, or may still have one.
         is_rest_unknown: bool,
     },
+    /// A page of the feed.
+    #[doc(hidden)]
+    Events(Box<Result<EventPage, Gap>>),
 }
 
 /// The reason why a request is permanently rejected.
@@ -147,6 +164,8 @@ pub enum Never {
     /// A comparison has found that the server's state is not that of a majority of the replicas. The
     /// request may be submitted again once an operator has repaired that.
     Diverged,
+    /// The request needs a later release than some member of the group may run.
+    OlderRelease,
 }
 
 impl fmt::Display for Never {
@@ -194,6 +213,7 @@ impl fmt::Display for Never {
                  results could be wrong; `Admin::compare` shows the replicas that differ, and \
                  docs/operate/divergence.md describes the repair",
             ),
+            Self::OlderRelease => WriteError::OlderRelease.fmt(f),
             Self::Malformed => Refusal::Malformed.fmt(f),
             Self::Incompatible(difference) => write!(
                 f,
@@ -231,6 +251,8 @@ impl<C, Q> Request<C, Q> {
             Self::Change(change) => Request::Change(change),
             Self::CheckWatches(watches) => Request::CheckWatches(watches),
             Self::Members => Request::Members,
+            Self::Events { after, bytes_max } => Request::Events { after, bytes_max },
+            Self::AwaitEvents { after, wait_ns } => Request::AwaitEvents { after, wait_ns },
         })
     }
 
@@ -260,6 +282,7 @@ impl<R, A> Answer<R, A> {
             | Self::Unwatched { .. }
             | Self::Changed { .. }
             | Self::WatchesOver(_)
+            | Self::Events(_)
             | Self::Members(_) => true,
             _ => false,
         }
@@ -278,6 +301,7 @@ impl<R, A> Answer<R, A> {
             WriteError::VersionUnknown { .. } => Self::Busy,
             WriteError::Panicked => Self::Never(Never::MachineFailed(error.to_string())),
             WriteError::Limits(_) => Self::Never(Never::Limits),
+            WriteError::OlderRelease => Self::Never(Never::OlderRelease),
         }
     }
 

@@ -17,8 +17,8 @@ use crate::{
     OperationFailure, Options, Outcome, Output, ReadError, ReadFailure, ReadRequest, Role, Term,
     driver::{AnyTicket, Callers, End},
     rsm::{
-        Event, Format, Machine, ProposedBatch, ProtocolHalf, Refusal, Replica, Response, WatchId,
-        Write,
+        Event, EventPage, Format, Machine, PageRequest, ProposedBatch, ProtocolHalf, Refusal,
+        Replica, Response, WatchId, Write,
     },
 };
 
@@ -190,6 +190,15 @@ impl<M: Format, C: Clone> RequestHandler<M, C> {
             }
             Request::CheckWatches(watches) => Answer::WatchesOver(self.unarmed(watches)),
             Request::Members => Answer::Members(members(replica.node())),
+            Request::Events { after, bytes_max } => {
+                let cluster = replica.node().origin().cluster;
+                let request = PageRequest { after: after.map(|after| *after), bytes_max, cluster };
+                match replica.read_events(now, request) {
+                    Ok(ticket) => return Submitted::Pending(ticket.into(), Expectation::Plain),
+                    Err(error) => Answer::of_read_error(error, replica.node().term()),
+                }
+            }
+            Request::AwaitEvents { .. } => Answer::Events(Box::new(Ok(EventPage::default()))),
         };
         Submitted::Answered(answer)
     }
@@ -319,6 +328,10 @@ impl<M: Format, C: Clone> RequestHandler<M, C> {
                 }
                 self.answers.push_back((caller, Answer::Read { answer, index }));
             }
+            Event::Page { ticket, page } => match self.callers.take(ticket) {
+                Some((caller, _)) => self.answers.push_back((caller, Answer::Events(page))),
+                None => return Some(Event::Page { ticket, page }),
+            },
             Event::NotArmed { ticket, why } => match self.callers.take(ticket) {
                 Some((caller, expectation)) => {
                     self.end_arming(&expectation);

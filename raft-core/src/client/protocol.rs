@@ -245,9 +245,13 @@ mod codec {
                     Answer::Fired(Fired::Changed { index: *index, key: None })
                 }
                 (Answer::Read { .. }, Garbage::Meaningless) => Answer::Never(Never::Unwritable),
-                (Answer::Read { .. } | Answer::WatchesOver(_) | Answer::Members(_), _) => {
-                    Answer::Never(Never::TooLarge { max: bytes_max as u64 })
-                }
+                (
+                    Answer::Read { .. }
+                    | Answer::WatchesOver(_)
+                    | Answer::Members(_)
+                    | Answer::Events(_),
+                    _,
+                ) => Answer::Never(Never::TooLarge { max: bytes_max as u64 }),
                 _ => return Err(error),
             };
             Self::Answer(*tag, fallback.into()).encode_exactly(bytes_max)

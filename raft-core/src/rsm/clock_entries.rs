@@ -51,6 +51,10 @@ impl ClockEntries {
         self.is_out_of_space = is_out_of_space;
     }
 
+    pub(super) const fn is_out_of_space(&self) -> bool {
+        self.is_out_of_space
+    }
+
     /// Returns when to call [`ClockEntries::tick`], on the leader only.
     pub(super) fn deadline(&self, node: &Node) -> Option<Instant> {
         if node.role() != Role::Leader {
@@ -127,6 +131,6 @@ impl ClockEntries {
     }
 }
 
-fn quiet_ns(node: &Node) -> u64 {
+pub(super) fn quiet_ns(node: &Node) -> u64 {
     QUIET_NS.max(node.options().heartbeat_ns.saturating_mul(QUIET_HEARTBEATS))
 }

@@ -104,6 +104,9 @@ pub enum Event<M: Format> {
     /// The state machine has reached the entry of the comparison that the replica expected.
     #[doc(hidden)]
     Digest(Box<super::PendingDigest<M>>),
+    /// A read of the feed has been evaluated.
+    #[doc(hidden)]
+    Page { ticket: ReadTicket, page: Box<Result<super::EventPage, super::Gap>> },
 }
 
 /// A snapshot that the driver must write.
@@ -156,6 +159,7 @@ where
             Self::NeverReadable(index) => write!(f, "NeverReadable({index})"),
             Self::Database(event) => event.fmt(f),
             Self::Digest(digest) => write!(f, "Digest({})", digest.point.index),
+            Self::Page { ticket, page } => write!(f, "Page({ticket}: {page:?})"),
             Self::Stopped(stop) => write!(f, "Stopped({stop:?})"),
         }
     }

@@ -81,10 +81,12 @@ impl<M: Format> State<M> {
             }
 
             self.timer.deadline = self.machine.replicated_deadline_ns();
+            self.calendar.follow(&self.machine);
             self.index = index;
             entries.next();
             on_reply(index, reply);
         }
+        self.collect_events(&mut at);
         Ok(self.index >= start)
     }
 }

@@ -385,6 +385,18 @@ macro_rules! forward_machine {
             self.0.replicated_tick(at);
         }
 
+        fn uses_calendar(&self) -> bool {
+            self.0.uses_calendar()
+        }
+
+        fn calendar_tick(&mut self, at: &Applying, unix_ms: u64) {
+            self.0.calendar_tick(at, unix_ms);
+        }
+
+        fn calendar_deadline_ms(&self) -> Option<u64> {
+            self.0.calendar_deadline_ms()
+        }
+
         fn command_frees_space(command: &Self::Command) -> bool {
             M::command_frees_space(command)
         }

@@ -10,14 +10,18 @@ use core::{fmt, iter::Once};
 use bytes::Bytes;
 
 use super::{
+    calendar::Calendar,
     calls::Calls,
     codec::{Codec, Reader, codec},
     encoding::Syntax,
     error::ImageError,
+    feed::EventLog,
     field_digests::FieldDigests,
     format::{Format, FormatError},
+    keyed::{self, KeyedReplies},
     limits::Limits,
     machine::HostFailure,
+    pages::Pages,
     pieces::Pieces,
     rules::{Adopted, Rules, syntax_of},
     sessions::{Sessions, SessionsSnapshot},
@@ -40,6 +44,8 @@ const DESCRIBED: u8 = 3;
 /// The format of a group that has adopted the [`Rules`], with an [`Extension`], an optional
 /// [`Description`], the rules and the index of the latest call after the head.
 const RULED: u8 = 4;
+/// Like [`RULED`], with the [`Records`] after the sessions.
+const RECORDED: u8 = 5;
 
 struct Head {
     machine_id: u64,
@@ -91,6 +97,27 @@ struct Description {
 
 codec!(struct Description { shape, fields });
 
+/// The state that only some applications have. It is omitted while all of it is empty.
+struct Records {
+    keys: Pages<Bytes, keyed::Record>,
+    feed: EventLog<Bytes>,
+    calendar: Calendar,
+}
+
+impl Records {
+    fn of<M: Format>(state: &State<M>) -> Option<Self> {
+        let State { keys, feed, calendar, .. } = state;
+        let is_empty = keys.bytes() == 0 && feed.is_unused() && calendar.unix_ms == 0;
+        (!is_empty).then(|| Self { keys: keys.freeze(), feed: feed.clone(), calendar: *calendar })
+    }
+
+    fn write(&self, out: &mut Vec<u8>) {
+        self.keys.capture(Vec::new()).for_each(|piece| out.extend_from_slice(&piece));
+        self.feed.write(out);
+        (self.calendar.unix_ms, self.calendar.skipped).write(out);
+    }
+}
+
 /// The part of an image that precedes the application's state.
 pub(super) struct Prefix {
     head: Head,
@@ -99,6 +126,7 @@ pub(super) struct Prefix {
     /// The rules, and the index of the latest call of the state machine.
     rules: Option<(Rules, LogIndex)>,
     sessions: SessionsSnapshot,
+    records: Option<Records>,
 }
 
 impl Prefix {
@@ -117,11 +145,13 @@ impl Prefix {
             _ => None,
         };
         let rules = state.rules.clone().map(|rules| (rules, state.calls.latest_index()));
-        Self { head, extension, description, rules, sessions: state.sessions.freeze() }
+        let records = rules.as_ref().and_then(|_| Records::of(state));
+        Self { head, extension, description, rules, sessions: state.sessions.freeze(), records }
     }
 
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         let format = match self.description {
+            _ if self.records.is_some() => RECORDED,
             _ if self.rules.is_some() => RULED,
             Some(_) => DESCRIBED,
             None if self.extension != Extension::default() => EXTENDED,
@@ -140,6 +170,9 @@ impl Prefix {
             description.write(out);
         }
         self.sessions.write(out);
+        if let Some(records) = &self.records {
+            records.write(out);
+        }
     }
 }
 
@@ -350,7 +383,7 @@ impl<M: Format> State<M> {
     ) -> Result<(), ImageError> {
         let damaged = |_| ImageError::Damaged;
         let Preamble(format) = from.read().map_err(damaged)?;
-        if !matches!(format, BASIC | EXTENDED | DESCRIBED | RULED) {
+        if !matches!(format, BASIC..=RECORDED) {
             return Err(ImageError::Format(format));
         }
         let head: Head = from.read().map_err(damaged)?;
@@ -360,12 +393,18 @@ impl<M: Format> State<M> {
             if format == BASIC { Extension::default() } else { from.read().map_err(damaged)? };
         let description: Option<Description> = match format {
             DESCRIBED => Some(from.read().map_err(damaged)?),
-            RULED => from.read().map_err(damaged)?,
+            RULED | RECORDED => from.read().map_err(damaged)?,
             _ => None,
         };
         let rules: Option<(Rules, LogIndex)> =
-            if format == RULED { Some(from.read().map_err(damaged)?) } else { None };
+            if format >= RULED { Some(from.read().map_err(damaged)?) } else { None };
         let sessions = Sessions::read(from).map_err(damaged)?;
+        let (keys, feed, (unix_ms, skipped)) = if format == RECORDED {
+            let keys = KeyedReplies::read_next(from).map_err(damaged)?;
+            (keys, EventLog::read(from).map_err(damaged)?, from.read().map_err(damaged)?)
+        } else {
+            Default::default()
+        };
 
         let adopted = rules.as_ref().map(|(rules, _)| rules.summary());
         let syntax = syntax_of(adopted, M::ENCODING, head.written_by);
@@ -402,6 +441,9 @@ impl<M: Format> State<M> {
         self.rules = rules.map(|(rules, _)| rules);
         self.addresses = Arc::new(extension.addresses);
         self.timer = Timer::new(&self.machine, extension.suspension);
+        self.keys = keys;
+        self.feed = feed;
+        self.calendar = Calendar::new(&self.machine, unix_ms, skipped);
 
         // A cluster's first snapshot has timestamp 0, so snapshot data with a later clock comes
         // from a backup.

@@ -3,7 +3,9 @@
 use alloc::boxed::Box;
 
 use super::{
+    calendar::CalendarReport,
     comparison::{ComparisonId, DigestRequest},
+    feed::{PageRequest, Position},
     format::Format,
     rules::Adopted,
     watch::WatchId,
@@ -108,8 +110,14 @@ pub(super) struct ReadyQuery<M: Format> {
     pub(super) term: Term,
     pub(super) level: ReadLevel,
     pub(super) staleness_ns: Option<u64>,
-    pub(super) query: M::Query,
+    pub(super) query: Question<M::Query>,
     pub(super) watch: Option<WatchRequest>,
+}
+
+/// The subject of a read.
+pub(super) enum Question<Q> {
+    Query(Q),
+    Events(Box<PageRequest>),
 }
 
 /// A watch to register together with a read.
@@ -142,6 +150,9 @@ pub struct Report {
     pub(super) clock: u64,
     /// The replicated time remaining until a session or the timer is due, in nanoseconds.
     pub(super) expires_in: Option<u64>,
+    pub(super) calendar: Option<CalendarReport>,
+    /// The position of the latest event in the feed.
+    pub(super) feed_end: Position,
     /// A snapshot request that could not be fulfilled.
     pub(super) failed_snapshot: Option<SnapshotId>,
     /// The number of queries that have been answered or have failed since the start.

@@ -143,6 +143,32 @@ pub trait Machine {
     /// the deadline or [`Replica::raise_version`](super::Replica::raise_version) is called.
     fn replicated_tick(&mut self, _at: &Applying) {}
 
+    /// Whether the state machine needs the date and the time of day. The default is `false`, and
+    /// [`Machine::calendar_tick`] then never runs. Only `raft-runtime` supplies that time.
+    fn uses_calendar(&self) -> bool {
+        false
+    }
+
+    /// Receives the calendar time, in milliseconds since 1970, and does the work that is due by then. Store
+    /// the time in the state if commands or queries need it. The method must be deterministic, and it
+    /// fires watches, like `apply`.
+    ///
+    /// The time is the latest that the clocks of a majority of the voters have reached, and is higher at
+    /// each call. The method runs before a command if the time has advanced by 10 ms, at
+    /// [`Machine::calendar_deadline_ms`], and otherwise every 10 seconds.
+    ///
+    /// If it panics, [skip](super::Replica::skip_entry) the entry. The tick then stays off until a command
+    /// changes the deadline or [`Replica::raise_version`](super::Replica::raise_version) is called.
+    fn calendar_tick(&mut self, _at: &Applying, _unix_ms: u64) {}
+
+    /// Returns the calendar time at which [`Machine::calendar_tick`] should run at the latest. If the tick
+    /// leaves a deadline as it was although it has passed, the tick is repeated each second.
+    ///
+    /// The result must depend only on the state. It is computed for every entry, so keep it cheap.
+    fn calendar_deadline_ms(&self) -> Option<u64> {
+        None
+    }
+
     /// Whether `command` can only shrink the state, as a deletion does. The default is `false`.
     ///
     /// A server that is [out of space](crate::client::RequestHandler::set_out_of_space) accepts
@@ -203,6 +229,8 @@ pub struct Applying {
     /// only an explicit session can own data.
     pub session: Option<SessionId>,
     pub(super) touched: RefCell<ChangedKeys>,
+    /// The encoded events that the feed has not received yet, each with the index of its call.
+    pub(super) emitted: RefCell<Vec<(LogIndex, Bytes)>>,
 }
 
 /// The keys that the state machine has reported as changed by the current entry.
@@ -257,6 +285,19 @@ impl Applying {
         if *touched == ChangedKeys::Unspecified {
             *touched = ChangedKeys::Keys(Vec::new());
         }
+    }
+
+    /// Adds an encoded event to the group's feed. It is public only for `raft-runtime`.
+    #[doc(hidden)]
+    pub fn emit_encoded(&self, event: Bytes) {
+        self.emitted.borrow_mut().push((self.index, event));
+    }
+
+    /// Takes back the events that this call has emitted.
+    #[doc(hidden)]
+    pub fn take_emitted(&self) -> Vec<Bytes> {
+        let mut emitted = self.emitted.borrow_mut();
+        emitted.extract_if(.., |(index, _)| *index == self.index).map(|(_, event)| event).collect()
     }
 
     fn touch(&self, key: &Bytes, cause: Cause) {

@@ -87,6 +87,7 @@
 //! group's version stops its state machine with [`Stop::NewerVersion`].
 
 mod boundary;
+mod calendar;
 mod calls;
 mod checkpoint;
 mod clock_entries;
@@ -98,10 +99,12 @@ mod error;
 mod event;
 mod event_queue;
 mod fast_apply;
+mod feed;
 mod field_digests;
 mod format;
 mod image;
 mod job;
+mod keyed;
 mod limits;
 mod machine;
 mod machine_half;
@@ -154,12 +157,17 @@ pub use event::{Event, Save};
 #[doc(hidden)]
 pub use event_queue::EventQueue;
 #[doc(hidden)]
+pub use feed::EventPage;
+pub(crate) use feed::PageRequest;
+pub use feed::{EventBounds, EventId, EventLog, Gap, Position};
+#[doc(hidden)]
 pub use field_digests::FieldDigests;
 pub use format::{Format, FormatError, Plain};
 pub use image::Image;
 #[doc(hidden)]
 pub use image::Provenance;
 pub use job::{Job, Report};
+pub use keyed::{KeyedReplies, WriteKey};
 pub use limits::{Limits, LimitsError};
 pub use machine::{Applying, HostFailure, Machine, SessionId};
 pub use machine_half::MachineHalf;

@@ -14,7 +14,7 @@ use super::{
     image::{Image, Incoming, Preamble, Prefix, Provenance},
     pieces::SUM_BYTES,
     state::State,
-    write::{EncodedCommand, NotDecoded, Record, Write},
+    write::{EncodedCommand, NotDecoded, Record},
 };
 use crate::{
     Boot, Entries, Entry, EntryKind, LogIndex, Settings, SnapshotMeta,
@@ -234,9 +234,7 @@ impl LogSurvey {
                 {
                     skipped.push(index);
                 }
-                let Some(Record::Write(Write::Run(command) | Write::InSession { command, .. })) =
-                    record_of(entry)
-                else {
+                let Some(command) = record_of(entry).and_then(Record::into_command) else {
                     continue;
                 };
 

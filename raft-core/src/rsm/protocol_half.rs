@@ -1,19 +1,21 @@
 //! The protocol half of a replica, which owns the Raft node and keeps running however slow the
 //! state machine is.
 
-use alloc::{collections::VecDeque, vec::Vec};
+use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 use core::fmt;
 
 use bytes::Bytes;
 
 use super::{
     boundary::Boundary,
+    calendar::CalendarEntries,
     clock_entries::ClockEntries,
     codec::{Codec, Reader},
     comparison::{ComparisonId, Splitter},
     encoding::Syntax,
+    feed::{PageRequest, Position},
     format::{Format, FormatError},
-    job::{Job, ReadyQuery, Report, StoppedAt, Task, WatchRequest},
+    job::{Job, Question, ReadyQuery, Report, StoppedAt, Task, WatchRequest},
     limits::LimitsError,
     machine::SessionId,
     recorded_node::RecordedNode,
@@ -82,7 +84,7 @@ pub enum WriteError {
         version: u32,
     },
     /// The node is a candidate or a new leader, and does not know yet whether the group has reached
-    /// the version that the write needs. Retry shortly.
+    /// the version that the write needs, or what the calendar time is. Retry shortly.
     VersionUnknown {
         /// The application version required.
         needs: u32,
@@ -91,6 +93,8 @@ pub enum WriteError {
     Limits(LimitsError),
     /// The state machine's code has panicked while it examined or encoded the command.
     Panicked,
+    /// The write needs a later release than some member of the group may run.
+    OlderRelease,
 }
 
 impl From<ProposeError> for WriteError {
@@ -117,6 +121,9 @@ impl fmt::Display for WriteError {
                  know the cluster's version yet; retry shortly"
             ),
             Self::Limits(error) => error.fmt(f),
+            Self::OlderRelease => f.write_str(
+                "the write needs release 0.3.0 of raft-runtime; upgrade and start all servers",
+            ),
             Self::Panicked => f.write_str("it panicked while it examined or encoded the command"),
         }
     }
@@ -149,6 +156,8 @@ pub struct ProtocolHalf<M: Format> {
     window: u64,
     rules: RulesInLog,
     clock_entries: ClockEntries,
+    calendar: CalendarEntries,
+    feed_end: Position,
     /// While the node is ineligible to lead because its state machine has failed, the `can_lead`
     /// value to restore afterwards.
     saved_can_lead: Option<bool>,
@@ -164,7 +173,7 @@ pub struct ProtocolHalf<M: Format> {
 
 /// The query of a read that the node has not confirmed yet.
 struct PendingQuery<Q> {
-    query: Q,
+    query: Question<Q>,
     watch: Option<WatchRequest>,
 }
 
@@ -183,6 +192,8 @@ impl<M: Format> ProtocolHalf<M> {
             window: 1,
             rules: RulesInLog::new(),
             clock_entries: ClockEntries::new(),
+            calendar: CalendarEntries::new(),
+            feed_end: Position::end_of(0),
             saved_can_lead: None,
             splitter: Splitter::new(),
             now,
@@ -246,7 +257,10 @@ impl<M: Format> ProtocolHalf<M> {
                 return Err(Rejected::Malformed);
             }
             Input::Applied(upto) if upto > self.applied => return Err(Rejected::Malformed),
-            Input::Tick => self.clock_entries.tick(now, self.applied, &mut self.node),
+            Input::Tick => {
+                self.calendar.tick(now, self.clock_entries.is_out_of_space(), &mut self.node);
+                self.clock_entries.tick(now, self.applied, &mut self.node);
+            }
             Input::Receive(mut envelope) if self.lacks_initial_state => {
                 self.decline_initial_snapshot(&mut envelope.message);
                 return self.node.step(now, Input::Receive(envelope));
@@ -294,14 +308,17 @@ impl<M: Format> ProtocolHalf<M> {
         self.clock_entries.set_out_of_space(is_out_of_space);
     }
 
-    /// Returns when replicated time needs a tick, on the leader only.
+    /// Returns when replicated time or calendar time needs a tick, on the leader only.
     pub(crate) fn clock_deadline(&self) -> Option<Instant> {
-        self.clock_entries.deadline(&self.node)
+        let clock = self.clock_entries.deadline(&self.node)?;
+        let calendar = self.calendar.deadline(&self.node, self.clock_entries.is_out_of_space());
+        Some(calendar.map_or(clock, |at| at.min(clock)))
     }
 
     /// Returns whether the node is quiescent, no query is running, and no session or timer can expire.
     pub(crate) fn is_quiescent(&self) -> bool {
         !self.clock_entries.awaits_expiry()
+            && !self.calendar.has_deadline()
             && self.queries_sent == self.queries_done
             && self.node.is_quiescent()
     }
@@ -357,6 +374,8 @@ impl<M: Format> ProtocolHalf<M> {
         self.rules.on_applied(report.rules);
         self.queries_done = report.queries_done;
         self.restored_at = report.restored_at;
+        self.calendar.on_report(report.calendar);
+        self.feed_end = report.feed_end;
 
         if report.applied > self.applied {
             self.applied = report.applied;
@@ -408,8 +427,8 @@ impl<M: Format> ProtocolHalf<M> {
     /// Returns a [`WriteError`] if the write is invalid or the node rejects it. Nothing was
     /// appended.
     pub fn write(&mut self, now: Instant, write: &Write<M::Command>) -> Result<Ticket, WriteError> {
-        let payload = self.encode(write)?;
         self.now = self.now.max(now);
+        let payload = self.encode(write)?;
         Ok(self.node.propose(now, payload)?)
     }
 
@@ -451,8 +470,8 @@ impl<M: Format> ProtocolHalf<M> {
         write: &Write<M::Command>,
         how: Proposal,
     ) -> Result<Ticket, WriteError> {
-        let payload = self.encode(write)?;
         self.now = self.now.max(now);
+        let payload = self.encode(write)?;
         Ok(self.node.propose_with(now, Proposal { payload, ..how })?)
     }
 
@@ -468,7 +487,7 @@ impl<M: Format> ProtocolHalf<M> {
         query: M::Query,
         watch: Option<WatchId>,
     ) -> Result<ReadTicket, ReadError> {
-        self.start_read(now, how, query, watch.map(WatchRequest::New))
+        self.start_read(now, how, Question::Query(query), watch.map(WatchRequest::New))
     }
 
     /// Requests a linearizable read that registers `watch`, replacing any existing registration
@@ -479,7 +498,17 @@ impl<M: Format> ProtocolHalf<M> {
         watch: WatchId,
         query: M::Query,
     ) -> Result<ReadTicket, ReadError> {
-        self.start_read(now, ReadRequest::default(), query, Some(WatchRequest::Replace(watch)))
+        let watch = Some(WatchRequest::Replace(watch));
+        self.start_read(now, ReadRequest::default(), Question::Query(query), watch)
+    }
+
+    /// Requests a linearizable read of the feed.
+    pub(crate) fn read_events(
+        &mut self,
+        now: Instant,
+        request: PageRequest,
+    ) -> Result<ReadTicket, ReadError> {
+        self.start_read(now, ReadRequest::default(), Question::Events(Box::new(request)), None)
     }
 
     /// Requests a linearizable read without a query, whose `Output::ReadReady` is passed on.
@@ -492,7 +521,7 @@ impl<M: Format> ProtocolHalf<M> {
         &mut self,
         now: Instant,
         how: ReadRequest,
-        query: M::Query,
+        query: Question<M::Query>,
         watch: Option<WatchRequest>,
     ) -> Result<ReadTicket, ReadError> {
         self.now = self.now.max(now);
@@ -544,6 +573,13 @@ impl<M: Format> ProtocolHalf<M> {
             {
                 return Ok(tombstone(NO_SESSION, 0, 0));
             }
+            Write::Keyed(key, _) if key.session.is_some_and(|id| self.is_inherited(id)) => {
+                return Ok(tombstone(NO_SESSION, 0, 0));
+            }
+            Write::Keyed(..) if self.rules.next(self.node.term()).0.is_none() => {
+                self.check_rules_known()?;
+                return Err(self.node.refusal().map_or(WriteError::OlderRelease, WriteError::Node));
+            }
             Write::SetAddresses(book) if book.to_bytes().len() > ADDRESSES_BYTES_MAX => {
                 return Err(ProposeError::TooLarge { max: ADDRESSES_BYTES_MAX as u64 }.into());
             }
@@ -569,6 +605,7 @@ impl<M: Format> ProtocolHalf<M> {
             return Ok(SmallPayload::payload(&mut self.scratch));
         };
 
+        self.append_calendar()?;
         let start = self.scratch.len();
         self.encode_command(command, version, syntax)?;
         let payload = SmallPayload::payload(&mut self.scratch);
@@ -577,11 +614,23 @@ impl<M: Format> ProtocolHalf<M> {
 
     /// Fails while it is uncertain under which rules a session's command would be applied.
     fn check_rules_known(&self) -> Result<(), WriteError> {
-        if !self.rules.holds_commands(self.node.term()) {
+        if self.rules.holds_commands(self.node.term()) { Err(self.not_yet()) } else { Ok(()) }
+    }
+
+    /// Brings the calendar time up to date before a command, and fails while that time is unknown.
+    #[inline]
+    fn append_calendar(&mut self) -> Result<(), WriteError> {
+        if !self.needs_calendar() {
             return Ok(());
         }
+        let agreed_ms = self.calendar.agreed_ms(self.now).ok_or_else(|| self.not_yet())?;
+        Ok(self.calendar.append(self.now, agreed_ms, &mut self.node)?)
+    }
+
+    #[cold]
+    fn not_yet(&self) -> WriteError {
         let refusal = self.node.refusal().map(WriteError::Node);
-        Err(refusal.unwrap_or(WriteError::VersionUnknown { needs: self.version }))
+        refusal.unwrap_or(WriteError::VersionUnknown { needs: self.version })
     }
 
     /// Returns the application version and the syntax of the next entry.
@@ -661,6 +710,7 @@ impl<M: Format> ProtocolHalf<M> {
             return Err(refusal.into());
         }
         self.check_rules_known()?;
+        self.append_calendar()?;
 
         let session = if self.is_inherited(session) { NO_SESSION } else { session };
         let head = |offset| {
@@ -780,6 +830,36 @@ impl<M: Format> ProtocolHalf<M> {
         {
             self.rules.on_types_appended(term, version);
         }
+    }
+}
+
+/// The calendar and the feed. They are public only for `raft-runtime`.
+#[doc(hidden)]
+impl<M: Format> ProtocolHalf<M> {
+    /// Returns whether this node leads a group whose state machine uses the calendar, and whose members all
+    /// know its entries.
+    #[inline]
+    pub fn needs_calendar(&self) -> bool {
+        self.calendar.is_used()
+            && self.node.role() == Role::Leader
+            && self.rules.next(self.node.term()).0.is_some()
+    }
+
+    /// Returns whether commands are rejected until [`ProtocolHalf::set_calendar`] has supplied the time.
+    #[inline]
+    pub fn lacks_calendar(&self, now: Instant) -> bool {
+        self.needs_calendar() && self.calendar.agreed_ms(now).is_none()
+    }
+
+    /// Sets the time that the clocks of a majority of the voters have reached, if that is known. Call this
+    /// before each tick and each batch of writes, but only if [`ProtocolHalf::needs_calendar`].
+    pub fn set_calendar(&mut self, now: Instant, unix_ms: Option<u64>) {
+        self.calendar.set_agreed(now, unix_ms);
+    }
+
+    /// Returns the position of the latest event that this replica has applied.
+    pub const fn feed_end(&self) -> Position {
+        self.feed_end
     }
 }
 

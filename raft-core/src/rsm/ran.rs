@@ -8,13 +8,7 @@ use alloc::{collections::VecDeque, vec::Vec};
 
 use bytes::Bytes;
 
-use super::{
-    calls::Calls,
-    codec::Reader,
-    format::Format,
-    machine::SessionId,
-    write::{Record, Write},
-};
+use super::{calls::Calls, codec::Reader, format::Format, machine::SessionId, write::Record};
 use crate::{LogIndex, LogPosition, Term};
 
 /// An applied command, as reported on the leader by `Event::Ran`.
@@ -88,9 +82,7 @@ impl UnreportedCommands {
     pub(super) fn next<M: Format>(&mut self, term: Term) -> Option<Ran<M>> {
         loop {
             let AppliedCommand { index, session, payload, reply } = self.commands.pop_front()?;
-            let Ok(Record::Write(Write::Run(command) | Write::InSession { command, .. })) =
-                Record::read(&payload)
-            else {
+            let Some(command) = Record::read(&payload).ok().and_then(Record::into_command) else {
                 continue;
             };
 

@@ -54,6 +54,39 @@ impl CachedReply {
         }
     }
 
+    /// Returns the function that describes a reply in `syntax` by its length.
+    #[inline(always)]
+    fn in_syntax<M: Format>(syntax: Syntax) -> fn(u64) -> Self {
+        if syntax == M::ENCODING.syntax_at(FIRST_VERSION) { Self::Reply } else { Self::CborReply }
+    }
+
+    /// Returns the response to a retry. `bytes` is the encoded reply, if this result has one.
+    fn response<M: Format>(self, bytes: &[u8], boundary: Boundary) -> Response<M::Reply> {
+        let decode = |syntax| {
+            let bytes = Bytes::copy_from_slice(bytes);
+            let reply = boundary.call(|| M::read_reply_in(syntax, &mut Reader::new(&bytes)).ok());
+            reply.flatten().map_or(Response::ReplyLost { digest: 0 }, Response::Replayed)
+        };
+
+        match self {
+            Self::Reply(_) => decode(M::ENCODING.syntax_at(FIRST_VERSION)),
+            Self::CborReply(_) => decode(Syntax::Cbor),
+            Self::Lost(digest) => Response::ReplyLost { digest },
+            Self::Skipped => Response::Skipped,
+            Self::Malformed => Response::Refused(Refusal::Malformed),
+            Self::NeedsVersion { needs, version } => {
+                Response::Refused(Refusal::NeedsVersion { needs, version })
+            }
+        }
+    }
+
+    /// Returns the response to a retry whose result [`ReplyEncoder::store`] has encoded.
+    pub(super) fn replay<M: Format>(stored: &Bytes, boundary: Boundary) -> Response<M::Reply> {
+        let mut from = Reader::new(stored);
+        let cached = from.read().unwrap_or(Self::Lost(0));
+        cached.response::<M>(from.as_slice(), boundary)
+    }
+
     #[inline]
     fn len(self) -> usize {
         let (Self::Reply(len) | Self::CborReply(len)) = self else { return 0 };
@@ -73,6 +106,16 @@ pub(super) struct ReplyEncoder {
 impl ReplyEncoder {
     pub(super) const fn new() -> Self {
         Self { scratch: Vec::new(), boundary: Boundary::OPEN }
+    }
+
+    /// Encodes `reply` as a [`CachedReply`] followed by its bytes.
+    pub(super) fn store<M: Format>(&self, reply: &M::Reply, syntax: Syntax) -> Bytes {
+        let mut bytes = Vec::new();
+        if self.boundary.call(|| M::write_reply_in(syntax, reply, &mut bytes)) != Some(Ok(())) {
+            return CachedReply::Lost(0).to_bytes().into();
+        }
+        let cached = CachedReply::in_syntax::<M>(syntax)(bytes.len() as u64);
+        [cached.to_bytes(), bytes].concat().into()
     }
 }
 
@@ -168,22 +211,7 @@ impl Replies {
         }
 
         let (cached, bytes) = self.get(serial)?;
-        let decode = |syntax| {
-            let bytes = Bytes::copy_from_slice(bytes);
-            let reply = boundary.call(|| M::read_reply_in(syntax, &mut Reader::new(&bytes)).ok());
-            reply.flatten().map_or(Response::ReplyLost { digest: 0 }, Response::Replayed)
-        };
-
-        Some(match cached {
-            CachedReply::Reply(_) => decode(M::ENCODING.syntax_at(FIRST_VERSION)),
-            CachedReply::CborReply(_) => decode(Syntax::Cbor),
-            CachedReply::Lost(digest) => Response::ReplyLost { digest },
-            CachedReply::Skipped => Response::Skipped,
-            CachedReply::Malformed => Response::Refused(Refusal::Malformed),
-            CachedReply::NeedsVersion { needs, version } => {
-                Response::Refused(Refusal::NeedsVersion { needs, version })
-            }
-        })
+        Some(cached.response::<M>(bytes, boundary))
     }
 
     /// Caches the reply to a new write, or only its digest if the session's replies would exceed
@@ -199,8 +227,7 @@ impl Replies {
     ) {
         let ReplyEncoder { scratch, boundary } = encoder;
         let used = self.bytes.len().saturating_sub(self.start);
-        let is_first = syntax == M::ENCODING.syntax_at(FIRST_VERSION);
-        let cached = if is_first { CachedReply::Reply } else { CachedReply::CborReply };
+        let cached = CachedReply::in_syntax::<M>(syntax);
 
         let encoded = boundary.call(|| M::write_reply_in(syntax, reply, scratch));
         if encoded != Some(Ok(())) {

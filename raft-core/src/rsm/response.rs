@@ -87,6 +87,10 @@ pub enum Refusal {
     },
     /// The new session limits are invalid.
     Limits(LimitsError),
+    /// The idempotency key has been used for another request within the last 10 minutes.
+    KeyReused,
+    /// The table of idempotency keys is full.
+    TooManyKeys,
 }
 
 impl<R> Response<R> {
@@ -162,6 +166,13 @@ impl fmt::Display for Refusal {
                 )
             }
             Self::Limits(error) => error.fmt(f),
+            Self::KeyReused => f.write_str(
+                "the idempotency key has been used with a different request; use a new key for \
+                 each request",
+            ),
+            Self::TooManyKeys => f.write_str(
+                "the cluster cannot remember more idempotency keys; retry when some have expired",
+            ),
         }
     }
 }

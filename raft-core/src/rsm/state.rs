@@ -10,11 +10,14 @@ use alloc::{collections::BTreeMap, string::String, sync::Arc};
 use bytes::Bytes;
 
 use super::{
+    calendar::Calendar,
     calls::Calls,
     encoding::Syntax,
     error::Stop,
+    feed::EventLog,
     format::Format,
     image::Provenance,
+    keyed::KeyedReplies,
     limits::Limits,
     machine::{Applying, ChangedKeys, SessionId},
     replies::{CachedReply, ReplyEncoder},
@@ -53,6 +56,9 @@ pub(super) struct State<M> {
     /// `None` until the group has adopted the rules.
     pub(super) rules: Option<Rules>,
     pub(super) calls: Calls,
+    pub(super) keys: KeyedReplies<Bytes>,
+    pub(super) feed: EventLog<Bytes>,
+    pub(super) calendar: Calendar,
     pub(super) effects: Effects,
     /// The index of the backup that this cluster was restored from, if this replica has loaded
     /// that backup since it started; otherwise 0. Not replicated.
@@ -74,6 +80,7 @@ impl<M: Format> State<M> {
     pub(super) fn new(machine: M) -> Self {
         Self {
             timer: Timer::new(&machine, Suspension::None),
+            calendar: Calendar::new(&machine, 0, None),
             machine,
             index: LogIndex::ZERO,
             clock: 0,
@@ -81,6 +88,8 @@ impl<M: Format> State<M> {
             limits: Limits::before_adoption(),
             rules: None,
             calls: Calls::default(),
+            keys: KeyedReplies::default(),
+            feed: EventLog::default(),
             sessions: Sessions::default(),
             addresses: Arc::default(),
             effects: Effects::default(),
@@ -159,6 +168,8 @@ impl<M: Format> State<M> {
         }
 
         self.timer.update(self.machine.replicated_deadline_ns(), self.clock);
+        self.calendar.follow(&self.machine);
+        self.collect_events(&mut at);
         self.index = index;
         Ok(response)
     }
@@ -219,7 +230,16 @@ impl<M: Format> State<M> {
     ) -> Result<Option<Response<M::Reply>>, Stop> {
         match Record::read(payload) {
             Ok(Record::Write(write)) => self.apply_write(at, write, skipped).map(Some),
-            Ok(Record::Clock) => Ok(None),
+            // Keys expire only at these two records and at a keyed write, so that other writes pay nothing for them.
+            Ok(Record::Clock) => {
+                self.keys.expire(self.clock);
+                Ok(None)
+            }
+            Ok(Record::Calendar(unix_ms)) => {
+                self.keys.expire(self.clock);
+                self.advance_calendar(at, unix_ms, skipped);
+                Ok(None)
+            }
             // A skip does not affect these records, because they do not call the state machine.
             Ok(Record::Adopt(adopt)) => self.adopt(at.entry, adopt).map(|()| None),
             Ok(Record::Types { version, types }) => {
@@ -242,6 +262,7 @@ impl<M: Format> State<M> {
                 let write = SessionCommand { session, serial, acknowledged, command };
                 return self.apply_in_session(at, write, skipped);
             }
+            Write::Keyed(key, command) => return self.apply_keyed(at, *key, command, skipped),
             Write::CloseOwn { session, acknowledged }
                 if self.sessions.get(session).is_some_and(|open| open.is_foreign(acknowledged)) =>
             {
@@ -279,6 +300,7 @@ impl<M: Format> State<M> {
                 self.raise_version(version)?;
                 // The new code may have fixed a tick that was skipped.
                 self.timer.suspension = Suspension::None;
+                self.calendar.skipped = None;
                 Ok(Response::Set)
             }
             Write::SetLimits(limits) => self.set_limits(limits),
@@ -437,7 +459,7 @@ pub(super) const fn owner(
 }
 
 /// Decodes and executes a command. A [`Refusal`] rejects only the command, on every replica.
-fn run<M: Format>(
+pub(super) fn run<M: Format>(
     machine: &mut M,
     calls: &mut Calls,
     effects: &mut Effects,

@@ -4,7 +4,7 @@
 //! replica that encounters an unknown tag stops applying entries, because ignoring the entry would
 //! make its state diverge from that of replicas that understand it.
 
-use alloc::{collections::BTreeMap, string::String, vec::Vec};
+use alloc::{boxed::Box, collections::BTreeMap, string::String, vec::Vec};
 
 use bytes::Bytes;
 
@@ -12,6 +12,7 @@ use super::{
     codec::{Codec, Reader},
     encoding::Syntax,
     format::{Format, FormatError},
+    keyed::WriteKey,
     limits::Limits,
     machine::SessionId,
     response::Refusal,
@@ -109,6 +110,11 @@ pub enum Write<C> {
         )]
         commands: Vec<C>,
     },
+    /// Executes a command, unless one with the same idempotency key has run within the last 10 minutes. The
+    /// response is then that of the first.
+    ///
+    /// Only a group of `raft-runtime` accepts this write, once every member runs release 0.3.0 or later.
+    Keyed(Box<WriteKey>, C),
 }
 
 /// The most commands in a [`Write::Batch`].
@@ -162,6 +168,9 @@ const TYPES: u8 = 12;
 /// The tags of commands in CBOR, whatever encoding the program declares.
 const RUN_CBOR: u8 = 13;
 const IN_SESSION_CBOR: u8 = 14;
+const KEYED: u8 = 15;
+const KEYED_CBOR: u8 = 16;
+const CALENDAR: u8 = 17;
 
 /// The marker of a command that its leader has decoded, in the encoding that the group started with.
 const CHECKED: u32 = 0;
@@ -175,7 +184,18 @@ impl<C> Write<C> {
     #[must_use]
     pub const fn command(&self) -> Option<&C> {
         match self {
-            Self::Run(command) | Self::InSession { command, .. } => Some(command),
+            Self::Run(command) | Self::InSession { command, .. } | Self::Keyed(_, command) => {
+                Some(command)
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn into_command(self) -> Option<C> {
+        match self {
+            Self::Run(command) | Self::InSession { command, .. } | Self::Keyed(_, command) => {
+                Some(command)
+            }
             _ => None,
         }
     }
@@ -187,6 +207,7 @@ impl<C> Write<C> {
     ) -> Result<Write<D>, E> {
         Ok(match self {
             Self::Run(old) => Write::Run(command(old)?),
+            Self::Keyed(key, old) => Write::Keyed(key, command(old)?),
             Self::InSession { session, serial, acknowledged, command: old } => {
                 Write::InSession { session, serial, acknowledged, command: command(old)? }
             }
@@ -218,6 +239,10 @@ impl<C> Write<C> {
                 put_u64(out, session.0);
                 put_u64(out, *serial);
                 put_u64(out, *acknowledged);
+            }
+            Self::Keyed(key, _) => {
+                out.push(if is_cbor { KEYED_CBOR } else { KEYED });
+                key.write(out);
             }
             Self::Open { nonce, ttl_ns } => {
                 out.push(OPEN);
@@ -293,7 +318,10 @@ pub(super) fn calls_machine(entry: &Entry) -> bool {
     entry.kind == EntryKind::COMMAND
         && matches!(
             entry.payload.first(),
-            Some(&(RUN | RUN_CBOR | IN_SESSION | IN_SESSION_CBOR | CLOSE | CLOSE_OWN))
+            Some(
+                &(RUN | RUN_CBOR | IN_SESSION | IN_SESSION_CBOR | KEYED | KEYED_CBOR)
+                    | &(CLOSE | CLOSE_OWN | CALENDAR)
+            )
         )
 }
 
@@ -306,6 +334,13 @@ pub(super) const fn clock_entry() -> Bytes {
 pub(super) fn comparison_entry(number: u64) -> Bytes {
     let mut out = alloc::vec![CLOCK];
     put_u64(&mut out, number);
+    out.into()
+}
+
+/// Returns the payload of an entry that advances the calendar time.
+pub(super) fn calendar_entry(unix_ms: u64) -> Bytes {
+    let mut out = alloc::vec![CALENDAR];
+    put_u64(&mut out, unix_ms);
     out.into()
 }
 
@@ -393,6 +428,7 @@ impl EncodedCommand<'_> {
 pub(super) enum Record<'a> {
     Write(Write<EncodedCommand<'a>>),
     Clock,
+    Calendar(u64),
     Adopt(Adopt),
     Types { version: u32, types: Bytes },
 }
@@ -414,6 +450,11 @@ impl From<CursorError> for RecordError {
 }
 
 impl<'a> Record<'a> {
+    pub(super) fn into_command(self) -> Option<EncodedCommand<'a>> {
+        let Self::Write(write) = self else { return None };
+        write.into_command()
+    }
+
     pub(super) fn read(payload: &'a Bytes) -> Result<Self, RecordError> {
         let mut from = Reader::copying_from(payload, 0);
         let write = match from.tag()? {
@@ -431,6 +472,10 @@ impl<'a> Record<'a> {
                 };
                 return Ok(Self::Write(write));
             }
+            tag @ (KEYED | KEYED_CBOR) => {
+                let key = Box::new(from.read()?);
+                return Ok(Self::Write(Write::Keyed(key, command(from, tag == KEYED_CBOR)?)));
+            }
             OPEN => Write::Open { nonce: from.read()?, ttl_ns: from.read()? },
             KEEP_ALIVE => Write::KeepAlive { session: from.read()?, acknowledged: from.read()? },
             CLOSE => Write::Close { session: from.read()? },
@@ -443,6 +488,7 @@ impl<'a> Record<'a> {
             SET_ADDRESSES => Write::SetAddresses(from.read()?),
             // The number of a comparison may follow.
             CLOCK => return Ok(Self::Clock),
+            CALENDAR => return Ok(Self::Calendar(from.last()?)),
             ADOPT => return Ok(Self::Adopt(from.last()?)),
             TYPES => return Ok(Self::Types { version: from.read()?, types: from.last()? }),
             other => return Err(RecordError::Unknown(other)),

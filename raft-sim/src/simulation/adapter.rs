@@ -79,6 +79,13 @@ fn expect<T>(result: Checked<T>) -> T {
     result.unwrap_or_else(|failure| panic!("{}", failure.text))
 }
 
+/// Ends a call, and keeps the application's events out of the cluster, because their bytes depend on the
+/// order of hash tables. The experiments compare them.
+fn without_events<T>(at: &Applying, result: Checked<T>) -> T {
+    drop(at.take_emitted());
+    expect(result)
+}
+
 /// Calls an associated function of the old or the new code with a request. Returns `None` if that
 /// fails, so that the request goes on to the state machine, where the failure is recorded.
 fn evaluate<T, const IS_QUERY: bool>(
@@ -167,7 +174,7 @@ impl<R: Release> Machine for Adapter<R> {
     fn apply(&mut self, at: &Applying, command: Self::Command) -> Outcome {
         let command = expect(command.encoded());
         self.record(Step::Command(Context::of(at), command.clone()));
-        expect(self.apply_command(at, &command))
+        without_events(at, self.apply_command(at, &command))
     }
 
     fn query(&self, query: Self::Query) -> Outcome {
@@ -181,7 +188,7 @@ impl<R: Release> Machine for Adapter<R> {
 
     fn session_ended(&mut self, at: &Applying, session: SessionId) {
         self.record(Step::SessionEnded(Context::of(at), session));
-        expect(self.machine.get_mut().end_session(at, session));
+        without_events(at, self.machine.get_mut().end_session(at, session));
     }
 
     fn binds_to_session(command: &Self::Command) -> bool {
@@ -196,7 +203,20 @@ impl<R: Release> Machine for Adapter<R> {
 
     fn replicated_tick(&mut self, at: &Applying) {
         self.record(Step::Time(Context::of(at)));
-        expect(self.machine.get_mut().tick(at));
+        without_events(at, self.machine.get_mut().tick(at));
+    }
+
+    fn uses_calendar(&self) -> bool {
+        self.machine.borrow().calendar_deadline().is_ok_and(|deadline| deadline.is_some())
+    }
+
+    fn calendar_tick(&mut self, at: &Applying, unix_ms: u64) {
+        self.record(Step::Calendar(Context::of(at), unix_ms));
+        without_events(at, self.machine.get_mut().calendar_tick(at, unix_ms));
+    }
+
+    fn calendar_deadline_ms(&self) -> Option<u64> {
+        self.machine.borrow().calendar_deadline().unwrap_or_default().flatten()
     }
 
     fn command_frees_space(command: &Self::Command) -> bool {

@@ -23,6 +23,9 @@ const THOROUGH_TICKS: u64 = 100_000;
 /// The limit for a state machine on disk, whose ticks take much longer.
 const DISK_TICKS: u64 = 200;
 
+/// The limit on the calendar ticks, each of which is a step.
+const CALENDAR_TICKS: usize = 32;
+
 /// The number of ticks that each get a step of their own. Later steps have more and more.
 const SINGLE_TICKS: u64 = 4;
 /// The number of commands that are repeated between deadlines.
@@ -62,6 +65,7 @@ impl Continuation<'_> {
             self.run.step(step)?;
             has_timer |= self.run.machine()?.deadline()?.is_some();
         }
+        self.pass_dates(log)?;
         if !has_timer {
             return Ok(());
         }
@@ -80,6 +84,29 @@ impl Continuation<'_> {
         }
 
         self.idle(ticks.min(TICKS))
+    }
+
+    /// Advances the calendar to each of its deadlines. Replicated time stays, as it does in an outage.
+    fn pass_dates(&mut self, log: &Script) -> Checked {
+        let latest = log.steps.iter().rev().find_map(|step| match step {
+            Step::Calendar(_, unix_ms) => Some(*unix_ms),
+            _ => None,
+        });
+        let Some(mut unix_ms) = latest else { return Ok(()) };
+        let horizon_ms = unix_ms + HORIZON_NS / 1_000_000;
+
+        for _ in 0..CALENDAR_TICKS {
+            let deadline = self.run.machine()?.calendar_deadline()?.flatten();
+            let Some(deadline) = deadline.filter(|deadline| *deadline <= horizon_ms) else { break };
+            unix_ms = deadline.max(unix_ms + 1);
+
+            let last = self.run.position.at;
+            let step =
+                Step::Calendar(Context { index: last.index + 1, session: None, ..last }, unix_ms);
+            self.steps.push(step.clone());
+            self.run.step(&step)?;
+        }
+        Ok(())
     }
 
     fn write(&mut self, command: &Encoded, session: SessionId) -> Checked {

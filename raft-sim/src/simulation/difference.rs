@@ -12,6 +12,7 @@ use super::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Part {
     Reply,
+    Events,
     /// The answer to the query at this position in the script.
     Answer(usize),
     Deadline,
@@ -22,6 +23,7 @@ impl Part {
     pub(super) fn of(self, observation: &Observation) -> Option<&Encoded> {
         match self {
             Self::Reply => observation.reply.as_ref(),
+            Self::Events => observation.events.as_ref(),
             Self::Answer(query) => observation.answers.get(query)?.as_ref(),
             Self::Deadline => observation.deadline.as_ref(),
             Self::State => observation.state.as_ref(),
@@ -31,6 +33,7 @@ impl Part {
     pub(super) fn name(self, script: &Script) -> String {
         match self {
             Self::Reply => "reply".to_owned(),
+            Self::Events => "list of events".to_owned(),
             Self::Answer(at) => format!("answer to {}", shortened(&script.queries[at].json)),
             Self::Deadline => "deadline".to_owned(),
             Self::State => "state".to_owned(),
@@ -40,6 +43,7 @@ impl Part {
     pub(super) fn plural_name(self, script: &Script) -> String {
         match self {
             Self::Reply => "replies".to_owned(),
+            Self::Events => "events".to_owned(),
             Self::Answer(at) => format!("answers to {}", shortened(&script.queries[at].json)),
             Self::Deadline => "deadlines".to_owned(),
             Self::State => "states".to_owned(),
@@ -50,7 +54,8 @@ impl Part {
 /// Returns the first part that both observations have and that differs.
 pub(super) fn part(a: &Observation, b: &Observation) -> Option<Part> {
     let answers = (0..a.answers.len()).map(Part::Answer);
-    let mut parts = [Part::State, Part::Reply].into_iter().chain(answers).chain([Part::Deadline]);
+    let mut parts =
+        [Part::State, Part::Reply, Part::Events].into_iter().chain(answers).chain([Part::Deadline]);
     parts.find(|part| part.of(a).zip(part.of(b)).is_some_and(|(a, b)| a.digest != b.digest))
 }
 

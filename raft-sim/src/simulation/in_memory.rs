@@ -92,6 +92,17 @@ impl<M, F: Format + Replicated + Send> Instance for Running<M, F> {
         call("`replicated_tick`", || self.machine.replicated_tick(at))
     }
 
+    fn calendar_deadline(&self) -> Checked<Option<Option<u64>>> {
+        if !call("`uses_calendar`", || self.machine.uses_calendar())? {
+            return Ok(None);
+        }
+        call("`calendar_deadline_ms`", || Some(self.machine.calendar_deadline_ms()))
+    }
+
+    fn calendar_tick(&mut self, at: &Applying, unix_ms: u64) -> Checked {
+        call("`calendar_tick`", || self.machine.calendar_tick(at, unix_ms))
+    }
+
     fn answer(&self, query: &Encoded) -> Checked<Encoded> {
         let query = instance::watch::<F>(query)?;
         let answer = try_call("`query`", || self.machine.try_query(query))?;

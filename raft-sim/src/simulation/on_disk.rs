@@ -61,6 +61,17 @@ impl<M: DiskMachine> Instance for Running<M> {
         try_call("`replicated_tick`", || self.machine.replicated_tick(at))
     }
 
+    fn calendar_deadline(&self) -> Checked<Option<Option<u64>>> {
+        if !call("`uses_calendar`", || self.machine.uses_calendar())? {
+            return Ok(None);
+        }
+        call("`calendar_deadline_ms`", || Some(self.machine.calendar_deadline_ms()))
+    }
+
+    fn calendar_tick(&mut self, at: &Applying, unix_ms: u64) -> Checked {
+        try_call("`calendar_tick`", || self.machine.calendar_tick(at, unix_ms))
+    }
+
     fn answer(&self, query: &Encoded) -> Checked<Encoded> {
         let query = instance::watch::<OnDisk<M>>(query)?;
         let answer = try_call("`query`", || self.machine.query(query))?;

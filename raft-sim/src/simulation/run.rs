@@ -1,5 +1,6 @@
 //! Runs a script on one state machine, without a cluster.
 
+use bytes::Bytes;
 use raft_runtime::Applying;
 
 use super::{
@@ -29,6 +30,8 @@ const STUCK_TICK_INTERVAL_NS: u64 = 1_000_000_000;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Observation {
     pub(super) reply: Option<Encoded>,
+    /// Old code has no events here, because the feed may be new.
+    pub(super) events: Option<Encoded>,
     /// The answer to each query that the code knows.
     pub(super) answers: Vec<Option<Encoded>>,
     /// Old code has no deadline here, because new code may add ticks that do nothing yet.
@@ -75,6 +78,8 @@ pub(super) struct Run<'a> {
     machine: Option<Box<dyn Instance>>,
     is_old: bool,
     pub(super) position: Position,
+    /// The events of the current step.
+    events: Vec<Bytes>,
     pub(super) commits: Commits,
     pub(super) transcript: Transcript,
 }
@@ -95,6 +100,7 @@ impl<'a> Run<'a> {
             machine: None,
             is_old: script.starts_old && side == Side::B,
             position: Position { at: Context::START, ticked: None, latest_call: 0 },
+            events: Vec::new(),
             commits: Commits::default(),
             transcript: Transcript::default(),
         }
@@ -122,6 +128,10 @@ impl<'a> Run<'a> {
         for (number, step) in (1..).zip(steps) {
             let is_skipped = side == Side::A && step.context().is_none();
             let reply = if is_skipped { None } else { self.step(step)? };
+            // A database that has crashed repeats earlier steps.
+            if step.context().is_none() {
+                self.events.clear();
+            }
             if self.transcript.ticks >= TICKS_MAX {
                 break;
             }
@@ -149,8 +159,15 @@ impl<'a> Run<'a> {
                 self.position.at = *at;
                 let at = self.next_call(*at);
                 self.machine()?.end_session(&at, *session)?;
+                self.events.extend(at.take_emitted());
             }
             Step::Time(at) => self.reach(*at)?,
+            Step::Calendar(at, unix_ms) => {
+                self.reach(*at)?;
+                let at = self.next_call(*at);
+                self.machine()?.calendar_tick(&at, *unix_ms)?;
+                self.events.extend(at.take_emitted());
+            }
             Step::Command(at, command) => {
                 self.reach(*at)?;
                 return self.apply(*at, command);
@@ -179,6 +196,7 @@ impl<'a> Run<'a> {
 
         let at = self.next_call(at);
         let reply = self.machine()?.apply(&at, &converted)?;
+        self.events.extend(at.take_emitted());
         self.comparable(Role::Reply, reply).map(Some)
     }
 
@@ -220,6 +238,7 @@ impl<'a> Run<'a> {
             self.transcript.ticks += 1;
             let call = self.next_call(at);
             self.machine()?.tick(&call)?;
+            self.events.extend(call.take_emitted());
             if self.transcript.ticks <= CHECKED_TICKS_MAX {
                 self.machine()?.check_invariants()?;
             }
@@ -339,14 +358,21 @@ impl<'a> Run<'a> {
             answers.push(answer.map(|answer| self.comparable(Role::Answer, answer)).transpose()?);
         }
 
-        let deadline = Encoded::of(&self.machine()?.deadline()?, self.code().types.wire())?;
+        let wire = self.code().types.wire();
+        let deadline = self.machine()?.deadline()?;
+        let deadline = match self.machine()?.calendar_deadline()? {
+            Some(calendar) => Encoded::of(&(deadline, calendar), wire)?,
+            None => Encoded::of(&deadline, wire)?,
+        };
         let deadline = (!self.is_old).then_some(deadline);
         let debug = self.machine()?.debug();
-        Ok(Observation { reply: None, answers, deadline, state: None, debug })
+        Ok(Observation { reply: None, events: None, answers, deadline, state: None, debug })
     }
 
     fn record(&mut self, reply: Option<Encoded>, is_last: bool) -> Checked {
-        let mut observation = Observation { reply, ..self.observe()? };
+        let events = std::mem::take(&mut self.events);
+        let events = (!self.is_old).then(|| Encoded::of_events(&events));
+        let mut observation = Observation { reply, events, ..self.observe()? };
         if !self.is_old && (is_last || !self.code().is_on_disk) {
             observation.state = Some(self.machine()?.state()?);
         }

@@ -27,6 +27,8 @@ pub(super) enum Step {
     Time(Context),
     /// An entry at each of the state machine's deadlines, up to this one.
     Wait(Context),
+    /// An entry with the calendar time, in milliseconds since 1970.
+    Calendar(Context, u64),
     /// The second state machine is replaced by one that restores its snapshot.
     Restore {
         into_old: bool,
@@ -80,9 +82,11 @@ impl Step {
     /// Returns the context of a step that both state machines take.
     pub(super) const fn context(&self) -> Option<Context> {
         match self {
-            Self::Command(at, _) | Self::SessionEnded(at, _) | Self::Time(at) | Self::Wait(at) => {
-                Some(*at)
-            }
+            Self::Command(at, _)
+            | Self::SessionEnded(at, _)
+            | Self::Time(at)
+            | Self::Wait(at)
+            | Self::Calendar(at, _) => Some(*at),
             Self::Restore { .. } | Self::Disk(_) | Self::Connect => None,
         }
     }
@@ -102,8 +106,11 @@ impl Step {
     }
 
     const fn set_version(&mut self, version: u32) {
-        if let Self::Command(at, _) | Self::SessionEnded(at, _) | Self::Time(at) | Self::Wait(at) =
-            self
+        if let Self::Command(at, _)
+        | Self::SessionEnded(at, _)
+        | Self::Time(at)
+        | Self::Wait(at)
+        | Self::Calendar(at, _) = self
         {
             at.version = version;
         }
@@ -183,6 +190,7 @@ impl fmt::Display for Step {
             Self::SessionEnded(_, session) => write!(f, "{session} ends"),
             Self::Time(_) => f.write_str("`replicated_tick` runs if it is due"),
             Self::Wait(_) => f.write_str("`replicated_tick` runs at each deadline"),
+            Self::Calendar(_, unix_ms) => write!(f, "`calendar_tick` gets the time {unix_ms}"),
             Self::Restore { into_old: false } => f.write_str("B restarts from its snapshot"),
             Self::Restore { into_old: true } => {
                 f.write_str("B restarts from its snapshot, with the old code")

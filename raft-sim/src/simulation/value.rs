@@ -3,6 +3,7 @@
 use std::any::{TypeId, type_name};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use bytes::Bytes;
 use raft_core::rsm::serde_format::{Shape, value_digest};
 use raft_json::Value;
 use raft_runtime::{Message, Replicated};
@@ -134,6 +135,20 @@ impl Encoded {
 
         let digest = value_digest(&counts[..]).unwrap_or_default();
         Self { json: opaque(&bytes), payload: Payload::Postcard(bytes), digest, word: None }
+    }
+
+    /// Describes the encoded events of one step. The digest covers the order of the events, but not that of
+    /// the bytes in each, like [`Encoded::of_opaque`].
+    pub(super) fn of_events(events: &[Bytes]) -> Self {
+        let sorted = |event: &Bytes| {
+            let mut bytes = event.to_vec();
+            bytes.sort_unstable();
+            Bytes::from(bytes)
+        };
+        let digest =
+            value_digest(&events.iter().map(sorted).collect::<Vec<_>>()).unwrap_or_default();
+        let json = Value::Array(events.iter().map(|event| opaque(event)).collect());
+        Self { json, payload: Payload::Cbor(Vec::new()), digest, word: None }
     }
 
     /// Returns whether the value has no JSON form, as a map with tuples for keys has none.

@@ -12,11 +12,11 @@ use bytes::Bytes;
 use clap::{ArgGroup, Args};
 use pollster::block_on;
 use raft_core::rsm::machines::{Changed, KvReply};
+use raft_runtime::EventId;
 
 use super::{Group, Trouble, bytes_of, exit_code, output, print, print_change, printable, stream};
 use crate::{
     api::{Api, VALUE_BYTES_MAX, parse_limit, parse_ttl},
-    event_id::EventId,
     json::{self, Conditions},
     machine::{Keys, Listing, Operation, Outcome, Page, Request, Transaction},
     quota,

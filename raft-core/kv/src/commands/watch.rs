@@ -10,11 +10,11 @@ use pollster::block_on;
 use raft_core::rsm::machines::{KvAnswer, KvQuery};
 use raft_json::Value;
 use raft_runtime::Error;
+use raft_runtime::EventId;
 
 use super::{Trouble, exit_code, keys::Run, printable, stream};
 use crate::{
     api::{Api, Failure, check_key, unexpected},
-    event_id::EventId,
     json,
     machine::{Changes, Entry, Event, Extended::Base, Keys, Position},
 };

@@ -17,6 +17,7 @@ use base64::{
 use bytes::Bytes;
 use raft_json::{Value, json};
 use raft_runtime::Error;
+use raft_runtime::EventId;
 
 use super::{
     Shared,
@@ -29,7 +30,6 @@ use super::{
 };
 use crate::{
     api::{Api, Failure, OutcomeSource, VALUE_BYTES_MAX, parse_limit, parse_ttl, unexpected},
-    event_id::EventId,
     json::{self, Conditions},
     machine::{Listing, Operation, Outcome, Position, Transaction},
 };

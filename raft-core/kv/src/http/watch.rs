@@ -19,6 +19,7 @@ use axum::{
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use raft_json::json;
+use raft_runtime::EventId;
 use tokio::{
     sync::OwnedSemaphorePermit,
     time::{Instant, sleep, timeout},
@@ -33,7 +34,6 @@ use super::{
 };
 use crate::{
     api::{Api, Failure, PROGRESS_INTERVAL, check_key},
-    event_id::EventId,
     json,
     machine::{
         Event, Keys, Position,

@@ -4,7 +4,7 @@ use std::{collections::HashMap, iter, sync::Arc};
 
 use bytes::Bytes;
 use raft_core::{
-    rsm::{Codec, Format, FormatError, Machine, Pages, Pieces, Reader},
+    rsm::{Codec, EventBounds, Format, FormatError, KeyedReplies, Machine, Pages, Pieces, Reader},
     wire::CursorError,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -13,8 +13,7 @@ use super::{
     Command, Event, Extended, Keyspace, PAGE_BYTES, Reply,
     expiries::Expiries,
     extended::ADDED_TAG,
-    history::{Bounds, History, SHARED_BYTES_MIN},
-    idempotency::Outcomes,
+    history::{History, SHARED_BYTES_MIN},
     locks::Waiters,
     replaced::Replaced,
 };
@@ -26,7 +25,7 @@ struct Head {
     quota_bytes: u64,
     waiters: Waiters,
     /// The bounds of the history and its number of changes, once it has started.
-    history: Option<(Bounds, u64)>,
+    history: Option<(EventBounds, u64)>,
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
@@ -107,7 +106,7 @@ impl Keyspace {
             now_ns: self.now_ns,
             quota_bytes: self.quota.stored_bytes,
             waiters: self.waiters.clone(),
-            history: history.map(|history| (history.bounds, history.events.len() as u64)),
+            history: history.map(|history| (history.log.bounds(), history.log.iter().len() as u64)),
         };
         let mut head = Vec::new();
         write_part(&fields, &mut head);
@@ -116,12 +115,13 @@ impl Keyspace {
         }
 
         // Commands wait only for this copy, because the first piece is requested on another thread.
-        let events = history.map(|history| history.events.clone().into());
+        let events = history
+            .map(|history| history.log.iter().map(|(at, event)| (at, Arc::clone(event))).collect());
         let events = events.into_iter().flat_map(encode_history);
         let pieces = iter::once(head.into())
             .chain(events)
             .chain(self.expiries.by_key.capture(Vec::new()))
-            .chain(self.outcomes.by_key.capture(Vec::new()))
+            .chain(self.outcomes.capture())
             .chain(self.kv.capture()?);
         Ok(Box::new(pieces))
     }
@@ -159,8 +159,8 @@ impl Format for Keyspace {
     }
 
     fn size_hint(&self) -> Option<u64> {
-        let history_bytes = self.history.as_ref().map_or(0, |history| history.bytes);
-        Some(self.kv.size_hint()? + history_bytes + self.outcomes.bytes)
+        let history_bytes = self.history.as_ref().map_or(0, |history| history.log.bytes());
+        Some(self.kv.size_hint()? + history_bytes + self.outcomes.bytes())
     }
 
     fn restore(&mut self, version: u32, state: Bytes) -> Result<(), FormatError> {
@@ -190,7 +190,7 @@ impl Format for Keyspace {
                 events = (0..count).map(|_| read_part(state)).collect::<Result<_, _>>()?;
             }
             self.expiries = Expiries::new(Pages::read_next(state)?);
-            self.outcomes = Outcomes::new(Pages::read_next(state)?);
+            self.outcomes = KeyedReplies::read_next(state)?;
         }
         self.kv.restore_from_pieces(1, state)?;
 

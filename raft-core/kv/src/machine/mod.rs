@@ -25,16 +25,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_core::rsm::{
-    Applying, Encoding, Machine, Scope, SessionId,
+    Applying, Encoding, KeyedReplies, Machine, Scope, SessionId,
     machines::{Item, Kv, KvAnswer, KvCommand, KvQuery, KvRefusal, KvReply},
 };
+pub use raft_core::rsm::{Gap, Position};
 
 pub(crate) use self::quota::DEFAULT_QUOTA_BYTES;
 use self::{
     Extended::{Added, Base},
     expiries::Expiries,
     history::History,
-    idempotency::{Fingerprint, Outcomes},
+    idempotency::Fingerprint,
     locks::{Waiters, wake_key},
     replaced::Replaced,
     subscribers::Subscribers,
@@ -44,8 +45,8 @@ pub use self::{
     extended::Extended,
     quota::Quota,
     types::{
-        Changes, Entry, Event, Found, Gap, Keys, Listing, LockState, Lookup, Operation, Outcome,
-        Page, Position, Rejection, Request, Response, Transaction, Usage, usage_query,
+        Changes, Entry, Event, Found, Keys, Listing, LockState, Lookup, Operation, Outcome, Page,
+        Rejection, Request, Response, Transaction, Usage, usage_query,
     },
     versions::DeletedVersions,
 };
@@ -60,8 +61,6 @@ pub type Query = Extended<KvQuery, Lookup>;
 pub type Answer = Extended<KvAnswer, Found>;
 
 const SECOND_NS: u64 = 1_000_000_000;
-/// Outcomes and changes expire in groups, so that an idle cluster appends few entries for them.
-const EXPIRY_GROUP_NS: u64 = 10 * SECOND_NS;
 /// The size at which a result with several keys or changes is cut short, so that it fits a frame.
 const PAGE_BYTES: u64 = 256 << 10;
 
@@ -83,7 +82,8 @@ pub struct Keyspace {
     deleted_versions: Option<DeletedVersions>,
     replaced: Replaced,
     expiries: Expiries,
-    outcomes: Outcomes,
+    /// The encoded outcomes of transactions, by the digests of their idempotency keys.
+    outcomes: KeyedReplies<u128>,
     waiters: Waiters,
     quota: Quota,
     /// The replicated time of the latest command, tick or end of a session at version 2.
@@ -151,7 +151,7 @@ impl Keyspace {
             Lookup::Lock(key, session) => Found::Lock(self.lock_state(&key, session)),
             Lookup::Outcome(transaction) => Found::Outcome(
                 Fingerprint::of(&transaction)
-                    .map_or(Ok(None), |fingerprint| self.outcomes.find(fingerprint)),
+                    .map_or(Ok(None), |fingerprint| fingerprint.find(&self.outcomes)),
             ),
         }
     }
@@ -238,7 +238,7 @@ impl Machine for Keyspace {
         let of_keys = self.expiries.first_ns().map(|first| first.min(next_second));
         let history = self.history.as_ref().filter(|_| self.is_at_version_3());
         let of_history = history.and_then(History::first_expiry_ns);
-        [of_keys, self.outcomes.first_ns(), of_history].into_iter().flatten().min()
+        [of_keys, self.outcomes.first_expiry_ns(), of_history].into_iter().flatten().min()
     }
 
     fn replicated_tick(&mut self, at: &Applying) {

@@ -176,11 +176,11 @@ fn an_idempotency_key_is_remembered_for_its_retention_time() {
     assert_eq!(replica.transact(request("2")), Err(Rejection::IdempotencyKeyReused));
 
     replica.wait(10);
-    assert_eq!(replica.state.outcomes.bytes, 0);
+    assert_eq!(replica.state.outcomes.bytes(), 0);
     assert_eq!(replica.transact(request("2")).unwrap().current, Some((1, LogIndex(1))));
 
     replica.wait(700);
-    replica.state.outcomes.bytes = idempotency::BYTES_MAX;
+    replica.state.outcomes.remember(u64::MAX / 2, 0, 0, vec![0; 128 << 20].into());
     assert_eq!(replica.transact(request("3")), Err(Rejection::TooManyIdempotencyKeys));
 }
 
@@ -284,17 +284,17 @@ fn the_history_is_bounded_and_reports_what_it_lacks() {
     let mut replica = Replica::default();
     // With its key of 1 byte and its overhead of 160, each change has exactly 1 MiB.
     let value = Bytes::from(vec![0; (1 << 20) - 161]);
-    let length = |replica: &Replica| replica.state.history.as_ref().unwrap().events.len() as u64;
+    let length = |replica: &Replica| replica.state.history.as_ref().unwrap().log.iter().len();
 
     for _ in 0..70 {
         replica.write([put("a", value.clone(), None)]).unwrap();
     }
-    assert_eq!(length(&replica), history::BYTES_MAX >> 20);
+    assert_eq!(length(&replica), 64);
 
     replica.wait(10);
     replica.write([put("a", value, None)]).unwrap();
     replica.reload();
-    assert_eq!(length(&replica), history::BYTES_MIN >> 20);
+    assert_eq!(length(&replica), 16);
 
     let floor = Position { revision: 55, number: 0 };
     assert_eq!(replica.changes(all(), Position::end_of(54)), Err(Gap::Behind(floor)));

@@ -1,7 +1,7 @@
 //! The commands, queries and results that versions 2 and 3 add. They are encoded by position, so new
 //! variants go at the end.
 
-use std::{fmt, str::FromStr, sync::Arc};
+use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
 use raft_core::{
@@ -13,7 +13,7 @@ use raft_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::Quota;
+use super::{Gap, Position, Quota};
 
 /// A command that needs version 2 or later.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -366,48 +366,6 @@ pub struct Usage {
     pub quota_bytes: u64,
 }
 
-/// A point in the sequence of all changes. It is written as `REVISION.NUMBER`, or as `REVISION` for
-/// the end of that revision. The id of an event, which also names its cluster, parses as its position.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Position {
-    /// The index of the log entry.
-    pub revision: u64,
-    /// The number of earlier changes in the same entry, or `u32::MAX` for the end of the entry.
-    pub number: u32,
-}
-
-impl Position {
-    /// Returns the position after all changes of `revision`.
-    #[must_use]
-    pub const fn end_of(revision: u64) -> Self {
-        Self { revision, number: u32::MAX }
-    }
-}
-
-impl fmt::Display for Position {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.number {
-            u32::MAX => write!(f, "{}", self.revision),
-            number => write!(f, "{}.{number}", self.revision),
-        }
-    }
-}
-
-impl FromStr for Position {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let text = text.split_once('@').map_or(text, |(position, _cluster)| position);
-        let position = match text.split_once('.') {
-            None => text.parse().map(Self::end_of),
-            Some((revision, number)) => {
-                revision.parse().and_then(|revision| Ok(Self { revision, number: number.parse()? }))
-            }
-        };
-        position.map_err(|_| "use a revision such as 17, or the id of an event such as 17.0")
-    }
-}
-
 /// One change of one key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -430,31 +388,4 @@ pub struct Changes {
     pub until: Position,
     /// Whether the result was cut short by its size.
     pub has_more: bool,
-}
-
-/// The reason why a watch cannot continue without missing changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum Gap {
-    /// The history has only the changes after this position.
-    Behind(Position),
-    /// The cluster has never been at the watch's position.
-    UnknownPosition,
-}
-
-impl fmt::Display for Gap {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Behind(oldest) => write!(
-                f,
-                "the watch is too far behind and may have missed changes, because the history \
-                 starts after {oldest}"
-            ),
-            Self::UnknownPosition => f.write_str(
-                "the watch's position is not in this cluster's history, for example because the \
-                 cluster was created again or restored from a backup",
-            ),
-        }?;
-        f.write_str("; read the keys again, and watch after the revision of that read")
-    }
 }

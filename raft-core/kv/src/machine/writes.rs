@@ -9,8 +9,8 @@ use raft_core::rsm::{
 };
 
 use super::{
-    Keyspace, Operation, Outcome, Rejection, Transaction, history::SHARED_BYTES_MIN,
-    idempotency::Fingerprint,
+    Keyspace, Operation, Outcome, Rejection, Transaction, format::encode,
+    history::SHARED_BYTES_MIN, idempotency::Fingerprint,
 };
 
 /// The memory of a key apart from its name and value, which counts towards the quota.
@@ -31,10 +31,12 @@ impl Keyspace {
         transaction: Transaction,
     ) -> Result<Outcome, Rejection> {
         let fingerprint = Fingerprint::of(&transaction);
-        if let Some(fingerprint) = fingerprint
-            && let Some(outcome) = self.outcomes.check(fingerprint)?
-        {
-            return Ok(outcome);
+        if let Some(fingerprint) = fingerprint {
+            if let Some(outcome) = fingerprint.find(&self.outcomes)? {
+                return Ok(outcome);
+            } else if self.outcomes.is_full() {
+                return Err(Rejection::TooManyIdempotencyKeys);
+            }
         }
         self.check_limits(&transaction)?;
 
@@ -54,8 +56,9 @@ impl Keyspace {
         let revision = self.revision();
         let outcome = Outcome { succeeded, changed, current, revision, is_replayed: false };
 
-        if let Some(fingerprint) = fingerprint {
-            self.outcomes.remember(at.now_ns, fingerprint, &outcome);
+        if let Some(Fingerprint { key, request }) = fingerprint {
+            let stored = encode(&outcome).into_boxed_slice().into();
+            self.outcomes.remember(at.now_ns, key, request, stored);
         }
         Ok(outcome)
     }

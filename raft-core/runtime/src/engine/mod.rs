@@ -52,6 +52,7 @@ pub(crate) use self::{client::NewChannel, host::NewReplica, runtime::RuntimeRequ
 pub use self::{
     defence::Defence,
     event::{Action, Completion, ConnectionId, Event, Level, Queue, Work},
+    host::WallClock,
     metrics::{Metric, MetricKind, Sample},
     network::frame::handshake,
     settings::{Entropy, GroupObservers, Observer, ServerSettings, Settings},
@@ -219,6 +220,14 @@ impl Engine {
     pub fn set_certificate_expiry(&mut self, unix_seconds: Option<u64>) {
         if let Some(host) = &mut self.host {
             host.set_certificate_expiry(unix_seconds);
+        }
+    }
+
+    /// Sets the source of this server's share in the calendar time. By default, that is the time at its start
+    /// plus the time of the engine.
+    pub fn set_wall_clock(&mut self, clock: WallClock) {
+        if let Some(host) = &mut self.host {
+            host.set_wall_clock(clock);
         }
     }
 

@@ -47,6 +47,7 @@ impl<M: Replicated> Handle<M> {
     /// A new leader also reports the last 1,024 commands that it applied as a follower, because the
     /// old leader may have crashed before it acted on them. Commands that were already in the log
     /// when the server started, or that were applied before the first subscription, are not reported.
+    /// For an effect that must survive a restart, use [`Handle::feed`].
     #[must_use]
     pub fn applied(&self) -> AppliedCommands<M> {
         let (sender, commands) = feed();

@@ -8,7 +8,9 @@ mod all_groups;
 mod backup;
 mod catalogue;
 mod comparison;
+mod feed;
 mod init;
+mod keyed;
 mod leadership;
 mod runtime;
 mod session;
@@ -23,6 +25,8 @@ use raft_core::{NodeId, rsm::Machine};
 pub use self::{
     admin::Admin,
     backup::Backup,
+    feed::{Emits, Feed},
+    keyed::SharedSession,
     leadership::{AppliedCommands, Leadership},
     runtime::Runtime,
     session::Session,

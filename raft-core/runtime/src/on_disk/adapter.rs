@@ -132,6 +132,20 @@ impl<M: DiskMachine> Machine for OnDisk<M> {
         let _ = self.change("replicated_tick", |machine| machine.replicated_tick(at));
     }
 
+    fn uses_calendar(&self) -> bool {
+        self.machine.uses_calendar()
+    }
+
+    fn calendar_tick(&mut self, at: &Applying, unix_ms: u64) {
+        // The replica reads a failure from `entry_failure` at the end of the entry.
+        let _ = self.change("calendar_tick", |machine| machine.calendar_tick(at, unix_ms));
+    }
+
+    fn calendar_deadline_ms(&self) -> Option<u64> {
+        let has_failed = self.database_fuse.is_blown() || self.entry_fuse.is_blown();
+        if has_failed { None } else { self.machine.calendar_deadline_ms() }
+    }
+
     fn needs(command: &M::Command) -> u32 {
         M::needs(command)
     }

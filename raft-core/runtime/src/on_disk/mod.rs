@@ -25,7 +25,7 @@ pub type DiskResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 /// Report an invalid command in its reply. The effect of an error depends on the method:
 ///
 /// - From `query`, the error goes to the caller, and the replica continues.
-/// - From `apply`, `session_ended` or `replicated_tick`, it stops the state machine like a panic. The
+/// - From `apply`, `session_ended` or a tick, it stops the state machine like a panic. The
 ///   server keeps running, so that an operator can restart it or skip the entry.
 /// - From any other method except `export_for_comparison`, it stops the group with
 ///   [`Error::Database`](crate::Error::Database).
@@ -111,6 +111,23 @@ pub trait DiskMachine: Send + 'static {
     /// deadline.
     fn replicated_tick(&mut self, _at: &Applying) -> DiskResult<()> {
         Ok(())
+    }
+
+    /// Returns whether [`Self::calendar_tick`] is to run.
+    fn uses_calendar(&self) -> bool {
+        false
+    }
+
+    /// Receives the calendar time in milliseconds since 1970, and does the work that is due by then in the
+    /// open transaction.
+    fn calendar_tick(&mut self, _at: &Applying, _unix_ms: u64) -> DiskResult<()> {
+        Ok(())
+    }
+
+    /// Returns the calendar time at which [`Self::calendar_tick`] should run at the latest. Keep the value
+    /// in memory, like that of [`Self::replicated_deadline_ns`].
+    fn calendar_deadline_ms(&self) -> Option<u64> {
+        None
     }
 
     /// Returns the application version that the group must have reached to accept `command`.

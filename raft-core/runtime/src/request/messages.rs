@@ -8,7 +8,7 @@ use raft_core::{
         self, Answer,
         protocol::{Book, Operate, Operated},
     },
-    rsm::{Machine, SessionId},
+    rsm::{Machine, Position, SessionId, Write},
 };
 
 use super::{
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::Result;
 
-/// A request that involves the types of the state machine, except a write. A `key` is chosen by the
+/// A request that involves the types of the state machine, except a write in a session. A `key` is chosen by the
 /// handle, and is unique among that handle and its clones.
 pub(crate) enum Request<M: Machine> {
     Read {
@@ -28,6 +28,12 @@ pub(crate) enum Request<M: Machine> {
         level: ReadLevel,
         timeout: Timeout,
         reply: Reply<M::Answer>,
+    },
+    /// A [`Write::Keyed`].
+    Keyed {
+        write: Box<Write<M::Command>>,
+        timeout: Timeout,
+        reply: Reply<M::Reply>,
     },
     OpenSession {
         key: u64,
@@ -87,6 +93,10 @@ pub(crate) enum EngineRequest {
     Servers(Timeout, bool, Reply<Book>),
     /// Sends a request to the leader, with retries.
     Ask(Timeout, client::Request<(), ()>, Reply<Answer<(), ()>>),
+    /// Waits for a short time, or until the feed has an event after this position.
+    AwaitEvents(Position, Reply<Answer<(), ()>>),
+    /// Returns the nonce for a new session.
+    Nonce(Reply<u128>),
     /// Sends a request to one server, once.
     Operate(Timeout, NodeId, Operation, Reply<OperationReply>),
     /// Returns the term and the end of this node's leadership, once it leads.

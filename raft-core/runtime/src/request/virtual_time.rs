@@ -77,7 +77,9 @@ impl VirtualTime {
         output.unwrap_or_else(|_| panic!("still waiting after {TIME_LIMIT:?} of virtual time"))
     }
 
-    pub(crate) fn since_1970(&self) -> Duration {
+    /// Returns the time of the wall clock.
+    #[must_use]
+    pub fn since_1970(&self) -> Duration {
         self.start_since_1970 + (self.now() - self.start)
     }
 

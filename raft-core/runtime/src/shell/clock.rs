@@ -1,10 +1,10 @@
 //! The clock of an engine.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use raft_core::Instant;
 
-use crate::engine::VirtualTime;
+use crate::engine::{Engine, VirtualTime};
 
 /// A monotonic clock that starts at 0.
 ///
@@ -21,6 +21,14 @@ impl Clock {
         match VirtualTime::current() {
             None => Self::Real { start: uptime() },
             Some(time) => Self::Virtual { start: time.now() },
+        }
+    }
+
+    /// Lets `engine` read the system's wall clock, so that it follows corrections of that clock.
+    pub(super) fn supply_wall_clock(self, engine: &mut Engine) {
+        if let Self::Real { .. } = self {
+            let unix_ms = |_| UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+            engine.set_wall_clock(Box::new(unix_ms));
         }
     }
 

@@ -91,6 +91,7 @@ impl Driver {
     /// Runs the engine until it stops.
     pub(super) async fn run(mut self) {
         self.engine.set_certificate_expiry(self.network.certificate_expiry());
+        self.clock.supply_wall_clock(&mut self.engine);
         let mut timer = pin!(time::sleep(Duration::ZERO));
 
         // Each turn bounds its own work. Tokio's budget would end it after 128 reads, before any

@@ -173,6 +173,8 @@ impl<M: Format> MachineHalf<M> {
             rules: self.state.rules.as_ref().map(Rules::summary),
             clock: *clock,
             expires_in: self.state.wait_ns(),
+            calendar: self.state.calendar.report(),
+            feed_end: self.state.feed.head(),
             failed_snapshot: self.failed_snapshot.take(),
             queries_done: self.queries_done,
             restored_at: self.state.restored_at,
@@ -198,6 +200,13 @@ impl<M: Format> MachineHalf<M> {
     #[must_use]
     pub const fn machine(&self) -> &M {
         &self.state.machine
+    }
+
+    /// Returns an upper bound on the bytes that idempotency keys and the feed add to a snapshot.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn recorded_bytes(&self) -> u64 {
+        self.state.keys.bytes().saturating_add(self.state.feed.bytes())
     }
 
     /// Returns the state machine in order to restore its own capture, which must not change its state.

@@ -1,12 +1,14 @@
 //! Evaluates queries, and fires the watches on their results.
 
+use alloc::boxed::Box;
+
 use super::{Call, MachineHalf};
 use crate::{
     LogIndex, Output, ReadFailure, ReadLevel, ReadTicket, Term,
     rsm::{
         event::Event,
         format::Format,
-        job::{ReadyQuery, WatchRequest},
+        job::{Question, ReadyQuery, WatchRequest},
         machine::HostFailure,
         watch::{Fired, NotArmed, Scope, WatchId},
     },
@@ -16,6 +18,13 @@ impl<M: Format> MachineHalf<M> {
     pub(super) fn answer(&mut self, ready: ReadyQuery<M>) {
         let ReadyQuery { ticket, term, level, staleness_ns, query, watch } = ready;
         self.queries_done = self.queries_done.saturating_add(1);
+        let query = match query {
+            Question::Query(query) => query,
+            Question::Events(request) => {
+                let page = Box::new(self.state.feed.page(*request));
+                return self.events.push_back(Event::Page { ticket, page });
+            }
+        };
         self.active_call = Some(Call::Answer(ticket, watch.map(WatchRequest::id)));
 
         let armed = match watch {

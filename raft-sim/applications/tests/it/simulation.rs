@@ -49,6 +49,7 @@ mod clusters;
 mod deadlines;
 #[cfg(feature = "slow-tests")]
 mod encodings;
+mod front;
 mod hash_tables;
 mod on_disk;
 #[cfg(feature = "slow-tests")]

@@ -183,6 +183,11 @@ const fn summary_and_source(rule: Rule) -> (&'static str, &'static str) {
             ("a server reported an intact disk as corrupt", "docs/reference/data-directory.md")
         }
         R::BackupComplete => ("a backup lacked an earlier write", "docs/operate/backup.md"),
+        R::IdempotencyKeys => {
+            ("a repeated write was not recognised by its key", "docs/build/services.md")
+        }
+        R::FeedComplete => ("a reader missed or repeated an event", "docs/build/services.md"),
+        R::CalendarTime => ("calendar time left the majority's clocks", "docs/build/services.md"),
         R::TermRespected => ("a node acted in the wrong term", "thesis §3.3"),
         R::VoteUpToDate => ("a node voted for a candidate with an outdated log", "thesis §3.6.1"),
         R::CommitOwnTerm => {

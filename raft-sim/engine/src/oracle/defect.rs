@@ -176,6 +176,9 @@ defects! {
     ConfigurationNotStored, ConfigurationSafety, "voters differ from the log";
     ThreadUsed, Pure, "work on another thread";
     IndexRepeated, Sessions, "two calls of the state machine share an index";
+    KeyForgotten, IdempotencyKeys, "repetition with an idempotency key not recognised";
+    FeedWrong, FeedComplete, "feed skips or repeats an event";
+    CalendarJumps, CalendarTime, "calendar time ran backwards or ahead of the majority";
     WrongFirstBoot, DriverStorage, "wrong boot from an empty disk";
     ReportedWriteLost, DriverStorage, "reported write lost";
     WriteTorn, DriverStorage, "write not atomic";

@@ -236,6 +236,14 @@ rules! {
     DriverDuties, "driver-duties", LaneOrder,
         "A driver executes and reports the work that its node requests, keeps the node's time, \
          answers every request, and stops only after a disk error.";
+    IdempotencyKeys, "idempotency-keys", NothingLost,
+        "A write that any process repeats with its idempotency key is applied once, and returns \
+         its first reply.";
+    FeedComplete, "feed-complete", NothingLost,
+        "A reader of the feed gets each event once and in order, also after it has resumed in \
+         another process.";
+    CalendarTime, "calendar-time", ApplyOnceInOrder,
+        "Calendar time only increases, and never passes the clocks of a majority of the voters.";
 }
 
 impl Rule {

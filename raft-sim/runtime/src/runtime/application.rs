@@ -35,6 +35,9 @@ pub trait Application: Sized + 'static {
     /// Returns the command for a write of the schedule.
     fn command(&self, op: &ClientOp, word: u64) -> CommandOf<Self>;
 
+    /// Records that a write has returned `reply` to its client.
+    fn on_reply(&self, _reply: &ReplyOf<Self>) {}
+
     /// Returns the query for a read or a watch, or `None` if the application has no queries.
     fn query(&self, op: &ClientOp, word: u64) -> Option<QueryOf<Self>>;
 

@@ -29,7 +29,9 @@ use crate::system::System;
 pub fn system() -> System {
     System::running("runtime", |schedule, options| {
         let ballast = [0, 0, 3_000, 9_000][(schedule.key.k1 % 4) as usize];
-        let application = sample::Sample { padding: schedule.plan.work.padding, ballast };
+        let uses_calendar = ledger::Abilities::of(schedule).calendar;
+        let application =
+            sample::Sample { padding: schedule.plan.work.padding, ballast, uses_calendar };
         run(&application, schedule, options)
     })
 }

@@ -13,9 +13,9 @@ use raft_core::{
         Applying, Encoding, Format, FormatError, HostFailure, Machine, Reader, Scope, SessionId,
     },
 };
-use raft_runtime::Replicated;
+use raft_runtime::{Emits, Replicated};
 
-use super::ledger::{CallId, Input, Position, Sample, SharedLedger, encode};
+use super::ledger::{CallId, Emitted, Input, Position, Sample, SharedLedger, encode, events_of};
 use crate::{digest::Digest, system::panic_text};
 
 /// The state machine `M` of one server. Each command and query carries the id of its call.
@@ -126,6 +126,9 @@ impl<M: Format + Replicated> Machine for Probe<M> {
         let input = Input::Command(call, encode(&command));
         let reply = self.change(|machine| machine.try_apply(at, command))?;
         self.report(at, input, encode(&reply));
+        if self.ledger.lock().front.abilities.feed {
+            events_of(call).for_each(|event| Self::emit(at, &event));
+        }
         Ok(reply)
     }
 
@@ -155,6 +158,19 @@ impl<M: Format + Replicated> Machine for Probe<M> {
         self.machine.replicated_deadline_ns()
     }
 
+    fn uses_calendar(&self) -> bool {
+        self.machine.uses_calendar()
+    }
+
+    fn calendar_tick(&mut self, at: &Applying, unix_ms: u64) {
+        self.change(|machine| machine.calendar_tick(at, unix_ms));
+        self.report(at, Input::Calendar(unix_ms), Vec::new());
+    }
+
+    fn calendar_deadline_ms(&self) -> Option<u64> {
+        self.machine.calendar_deadline_ms()
+    }
+
     fn needs((_, command): &Self::Command) -> u32 {
         M::needs(command)
     }
@@ -170,6 +186,10 @@ impl<M: Format + Replicated> Machine for Probe<M> {
     fn scope((_, query): &Self::Query) -> Scope {
         M::scope(query)
     }
+}
+
+impl<M: Format> Emits for Probe<M> {
+    type Event = Emitted;
 }
 
 /// Splits off the number that the probe puts before a command or a state.

@@ -25,6 +25,7 @@ pub(super) struct Sample {
     pub(super) padding: u32,
     /// The number of filler bytes in the state, so that a snapshot can take several chunks.
     pub(super) ballast: usize,
+    pub(super) uses_calendar: bool,
 }
 
 /// The state machine in version `VERSION`. Version 2 adds the command that deletes a key.
@@ -36,6 +37,10 @@ pub(super) struct State<const VERSION: u32> {
     ballast: Bytes,
     /// The keys that are deleted at a replicated time.
     expiries: BTreeSet<(u64, u32)>,
+    /// The latest calendar time, if the state machine uses the calendar.
+    unix_ms: Option<u64>,
+    /// The keys that are deleted at a calendar time.
+    dates: BTreeSet<(u64, u32)>,
     #[serde(serialize_with = "write_locks", deserialize_with = "read_locks")]
     locks: Locks,
     /// The sessions that have used a lock and have not ended.
@@ -123,7 +128,10 @@ impl<const VERSION: u32> Machine for State<VERSION> {
             }),
             Command::Delete { key } => self.edit(at, key, |list, _| list.clear()),
             Command::Expire { key, after_ns } => {
-                self.expiries.insert((at.now_ns + after_ns, key));
+                match self.unix_ms.filter(|_| after_ns.is_multiple_of(2)) {
+                    Some(unix_ms) => self.dates.insert((unix_ms + after_ns / 1_000_000, key)),
+                    None => self.expiries.insert((at.now_ns + after_ns, key)),
+                };
                 self.edit(at, key, |_, _| {})
             }
             Command::Lock(command) => {
@@ -161,6 +169,23 @@ impl<const VERSION: u32> Machine for State<VERSION> {
         }
     }
 
+    fn uses_calendar(&self) -> bool {
+        self.unix_ms.is_some()
+    }
+
+    fn calendar_tick(&mut self, at: &Applying, unix_ms: u64) {
+        at.unchanged();
+        self.unix_ms = Some(unix_ms);
+        while let Some(&(_, key)) = self.dates.first().filter(|(due_ms, _)| *due_ms <= unix_ms) {
+            self.dates.pop_first();
+            self.edit(at, key, |list, _| list.clear());
+        }
+    }
+
+    fn calendar_deadline_ms(&self) -> Option<u64> {
+        self.dates.first().map(|(due_ms, _)| *due_ms)
+    }
+
     fn command_frees_space(command: &Command) -> bool {
         matches!(command, Command::Delete { .. })
     }
@@ -178,6 +203,11 @@ impl<const VERSION: u32> Machine for State<VERSION> {
 }
 
 impl Sample {
+    fn initial_state<const VERSION: u32>(&self) -> Serde<State<VERSION>> {
+        let ballast = vec![0xa5; self.ballast].into();
+        Serde(State { ballast, unix_ms: self.uses_calendar.then_some(0), ..State::default() })
+    }
+
     /// Returns the command that corresponds to `call`. The random `word` sizes the filler of a `Put`.
     fn scheduled_command(&self, call: &Call, word: u64) -> Command {
         match *call {
@@ -199,11 +229,11 @@ impl Application for Sample {
     type OldMachine = Serde<State<1>>;
 
     fn machine(&self) -> Self::Machine {
-        Serde(State { ballast: vec![0xa5; self.ballast].into(), ..State::default() })
+        self.initial_state()
     }
 
     fn old_machine(&self) -> Self::OldMachine {
-        Serde(State { ballast: vec![0xa5; self.ballast].into(), ..State::default() })
+        self.initial_state()
     }
 
     fn command(&self, op: &ClientOp, word: u64) -> Command {

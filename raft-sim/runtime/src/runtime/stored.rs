@@ -119,6 +119,19 @@ impl<M: Format + Replicated + Send> DiskMachine for Stored<M> {
         Ok(())
     }
 
+    fn uses_calendar(&self) -> bool {
+        self.machine.uses_calendar()
+    }
+
+    fn calendar_tick(&mut self, at: &Applying, unix_ms: u64) -> DiskResult<()> {
+        self.machine.calendar_tick(at, unix_ms);
+        Ok(())
+    }
+
+    fn calendar_deadline_ms(&self) -> Option<u64> {
+        self.machine.calendar_deadline_ms()
+    }
+
     fn needs(command: &M::Command) -> u32 {
         M::needs(command)
     }

@@ -93,6 +93,10 @@ impl Agreements {
             Request::Write(Write::Batch { .. }) if !agreement.takes_batches => {
                 return Err(NotSent::TooManyCommands(1));
             }
+            // Both have come with the same release.
+            Request::Write(Write::Keyed(..)) if !agreement.takes_batches => {
+                return Err(Never::OlderRelease.into());
+            }
             Request::Write(Write::Batch { .. }) => agreement.write_conflict.as_ref(),
             Request::Write(write) => write.command().and(agreement.write_conflict.as_ref()),
             Request::Read(..) | Request::Watch(..) => agreement.read_conflict.as_ref(),

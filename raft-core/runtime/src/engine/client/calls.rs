@@ -6,6 +6,7 @@ use bytes::BytesMut;
 use raft_core::{
     Instant, NodeId, ReadLevel, ReadRequest,
     client::{self, Answer, Tag},
+    rsm::Response,
 };
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
@@ -16,7 +17,7 @@ use super::{
     links::Links,
     rejection::Rejection,
     sessionless::{AnswerOf, RequestOf, Sessionless},
-    writer::Writer,
+    writer::{Writer, reply_of},
 };
 use crate::{
     Error, Replicated, Result,
@@ -104,6 +105,7 @@ pub(super) struct TypedCalls<M: Replicated> {
     /// The interfaces that have arrived since the last turn.
     stated: Vec<StatedInterface>,
     writer: Writer<M>,
+    keyed_writes: Sessionless<M, M::Reply>,
     reads: Sessionless<M, M::Answer>,
     /// The reads that the local server serves itself, if there is one.
     local_reads: Option<Sessionless<M, M::Answer>>,
@@ -120,6 +122,14 @@ fn read_result<R, A>(answer: Answer<R, A>) -> Result<A> {
     }
 }
 
+fn keyed_result<R, A>(answer: Answer<R, A>) -> Result<R> {
+    match answer {
+        Answer::Written(Response::Refused(refusal)) => Err(Error::of_refusal(refusal)),
+        Answer::Written(response) => reply_of(response),
+        _ => Err(Error::unexpected_reply()),
+    }
+}
+
 impl<M: Replicated> TypedCalls<M> {
     pub(super) fn new(
         (mailbox, writes): (Arc<Mailbox<Request<M>>>, Arc<WriteQueue<M>>),
@@ -133,6 +143,8 @@ impl<M: Replicated> TypedCalls<M> {
             |peers| Sessionless::new(peers, links.answer_ns(), random.random(), read_result);
         let reads = new_reads(links.peers(None));
         let local_reads = replica.map(|node| new_reads(links.only(node)));
+        let keyed_writes =
+            Sessionless::new(links.peers(None), links.answer_ns(), random.random(), keyed_result);
 
         Self {
             mailbox,
@@ -144,6 +156,7 @@ impl<M: Replicated> TypedCalls<M> {
             rejection: Rejection::default(),
             stated: Vec::new(),
             writer: Writer::new(writes, session_ttl_ns, random),
+            keyed_writes,
             reads,
             local_reads,
             lease_reads: Vec::new(),
@@ -165,6 +178,10 @@ impl<M: Replicated> TypedCalls<M> {
                     }
                     _ => self.reads.push(deadline, request, reply),
                 }
+            }
+            Request::Keyed { write, timeout, reply } => {
+                let request = client::Request::Write(*write);
+                self.keyed_writes.push(context.deadline(timeout), request, reply);
             }
             Request::OpenSession { key, open, timeout } => {
                 self.writer.open(key, open, context.deadline(timeout))
@@ -189,11 +206,16 @@ impl<M: Replicated> TypedCalls<M> {
         [&mut self.reads].into_iter().chain(&mut self.local_reads)
     }
 
+    /// Returns the client that has sent the request with `tag`, unless that is a session's.
+    fn sender_of(&mut self, tag: Tag) -> Option<&mut client::SessionlessClient<M>> {
+        let mut reads = [&mut self.reads].into_iter().chain(&mut self.local_reads);
+        reads.find_map(|reads| reads.owner_of(tag)).or_else(|| self.keyed_writes.owner_of(tag))
+    }
+
     fn answer(&mut self, now: Instant, tag: Tag, answer: AnswerOf<M>) {
         self.rejection.update(&answer);
-        let reader = self.all_reads().find_map(|reads| reads.owner_of(tag));
-        match reader {
-            Some(reader) => reader.answer(now, tag, answer),
+        match self.sender_of(tag) {
+            Some(sender) => sender.answer(now, tag, answer),
             None => self.writer.on_answer(now, tag, answer),
         }
     }
@@ -269,6 +291,7 @@ impl<M: Replicated> Calls for TypedCalls<M> {
                 Err(NotSent::Never(never)) => Err(never),
                 _ => Ok(()), // Only a batch can have too many commands.
             };
+        self.keyed_writes.turn(context, &mut send);
         self.reads.turn(context, &mut send);
         if let Some(reads) = &mut self.local_reads {
             reads.turn(context, &mut send);
@@ -278,6 +301,7 @@ impl<M: Replicated> Calls for TypedCalls<M> {
     fn deadline(&self) -> Option<Instant> {
         earliest([
             self.writer.deadline(),
+            self.keyed_writes.deadline(),
             self.reads.deadline(),
             self.local_reads.as_ref().and_then(Sessionless::deadline),
             self.needs_fresh_time().then(|| self.lease_reads_at.plus(1)),
@@ -318,25 +342,27 @@ impl<M: Replicated> Calls for TypedCalls<M> {
     }
 
     fn on_not_sent(&mut self, now: Instant, tag: Tag) {
-        let reader = self.all_reads().find_map(|reads| reads.owner_of(tag));
-        match reader {
-            Some(reader) => reader.unreachable(now, tag),
+        match self.sender_of(tag) {
+            Some(sender) => sender.unreachable(now, tag),
             None => self.writer.on_not_sent(now, tag),
         }
     }
 
     fn on_hung_up(&mut self, now: Instant, node: NodeId) {
         self.all_reads().for_each(|reads| reads.client().hung_up(now, node));
+        self.keyed_writes.client().hung_up(now, node);
         self.writer.for_each_session(|session| session.hung_up(now, node));
     }
 
     fn on_servers_changed(&mut self, servers: &[NodeId]) {
         self.reads.client().peers_mut().members(servers);
+        self.keyed_writes.client().peers_mut().members(servers);
         self.writer.for_each_session(|session| session.peers_mut().members(servers));
     }
 
     fn on_leader(&mut self, leader: NodeId) {
         self.reads.client().peers_mut().success(leader);
+        self.keyed_writes.client().peers_mut().success(leader);
         self.writer.for_each_session(|session| session.peers_mut().success(leader));
     }
 
@@ -346,6 +372,7 @@ impl<M: Replicated> Calls for TypedCalls<M> {
 
     fn fail_backlog(&mut self, error: &Error) {
         self.writer.fail_backlog(error);
+        self.keyed_writes.fail_backlog(error);
         self.all_reads().for_each(|reads| reads.fail_backlog(error));
     }
 
@@ -356,6 +383,7 @@ impl<M: Replicated> Calls for TypedCalls<M> {
         self.writer.close_queue(context);
 
         !self.writer.has_writes()
+            && self.keyed_writes.is_idle()
             && self.lease_reads.is_empty()
             && self.all_reads().all(|reads| reads.is_idle())
     }

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
-use raft_core::{Instant, NodeId, client::protocol::Frame};
+use raft_core::{
+    Instant, NodeId,
+    client::{Request, protocol::Frame},
+};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
@@ -26,7 +29,7 @@ use crate::{
         },
     },
     request::{
-        call::{Reply, complete},
+        call::{Reply, Timeout, complete},
         messages::{EngineRequest, OperationReply},
     },
     schema::Interface,
@@ -59,6 +62,8 @@ pub(super) struct Channel {
     /// When to check the connections next, while there are watches.
     ping_at: Option<Instant>,
     call_timeout: Duration,
+    /// The nonce of the latest shared session. It starts at a random number.
+    nonce: u128,
     phase: Phase,
 }
 
@@ -73,6 +78,7 @@ impl Channel {
     ) -> Self {
         Self {
             operator: Operator::new(links, random.random(), random.random()),
+            nonce: random.random(),
             calls: new_calls(links, nanos(settings.session_ttl), random),
             route,
             sleepers: Backlog::default(),
@@ -117,6 +123,16 @@ impl Channel {
             }
             EngineRequest::Ask(timeout, request, reply) => {
                 self.operator.ask(context.deadline(timeout), request, reply)
+            }
+            EngineRequest::AwaitEvents(after, reply) => {
+                // The server must respond before the client takes it for dead.
+                let request =
+                    Request::AwaitEvents { after, wait_ns: context.links.answer_ns() / 2 };
+                self.operator.ask(context.deadline(Timeout::Default), request, reply);
+            }
+            EngineRequest::Nonce(reply) => {
+                self.nonce = self.nonce.wrapping_add(1);
+                complete(reply, Ok(self.nonce));
             }
             EngineRequest::Operate(timeout, node, operation, reply) => {
                 let deadline = context.deadline(timeout);

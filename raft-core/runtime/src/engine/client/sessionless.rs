@@ -1,4 +1,5 @@
-//! Requests that need no session, because they can be repeated safely: reads and administration.
+//! Requests that need no session, because they can be repeated safely: reads, keyed writes and
+//! administration.
 //!
 //! The core's client routes, retries and times out each request. This module only queues the requests
 //! that the client has no room for, and passes each result to its caller.
@@ -6,7 +7,7 @@
 use raft_core::{
     Instant, NodeId,
     client::{Action, Answer, CallId, Failure, Peers, SessionlessClient, Tag},
-    rsm::Machine,
+    rsm::{Machine, Refusal, Response},
 };
 
 use super::{backlog::Backlog, context::Context, table::Table};
@@ -90,7 +91,10 @@ impl<M: Machine<Command: Clone, Query: Clone>, T> Sessionless<M, T> {
                         self.client.answer(context.now, tag, Answer::Never(never));
                     }
                 }
-                Some(Action::Done { call, result, .. }) => {
+                Some(Action::Done { call, mut result, repeated }) => {
+                    if repeated && result.as_ref().is_ok_and(is_passing_refusal) {
+                        result = Err(Failure::Unknown);
+                    }
                     if let Some(InFlight { effect, reply }) = self.in_flight.remove(&call) {
                         let result = result.map_err(|failure| error(context, effect, failure));
                         complete(reply, result.and_then(self.convert));
@@ -122,6 +126,16 @@ impl<M: Machine<Command: Clone, Query: Clone>, T> Sessionless<M, T> {
     pub(super) fn fail_backlog(&mut self, error: &Error) {
         self.backlog.take_all().for_each(|(_, reply)| complete(reply, Err(error.clone())));
     }
+}
+
+/// Returns whether `answer` refuses a command that the group might accept from an attempt that arrives later.
+const fn is_passing_refusal<R, A>(answer: &Answer<R, A>) -> bool {
+    matches!(
+        answer,
+        Answer::Written(Response::Refused(
+            Refusal::TooManyKeys | Refusal::NeedsVersion { .. } | Refusal::Malformed
+        ))
+    )
 }
 
 fn error(context: &Context<'_>, effect: Effect, failure: Failure) -> Error {

@@ -575,7 +575,7 @@ fn submit<M: Replicated>(
     }
 }
 
-fn reply_of<R>(response: Response<R>) -> Result<R> {
+pub(super) fn reply_of<R>(response: Response<R>) -> Result<R> {
     match response {
         Response::Reply(reply) | Response::Replayed(reply) => Ok(reply),
         Response::Refused(refusal) => Err(Error::Refused(refusal)),

@@ -118,6 +118,12 @@ pub(super) trait Group: Any + Send {
     /// Returns whether this replica has applied the entry that adopts the rules.
     fn has_rules(&self) -> bool;
 
+    /// Returns whether this replica leads a group whose state machine uses the calendar.
+    fn needs_calendar(&mut self) -> bool;
+
+    /// Sets the time that the clocks of a majority of the voters have reached, if that is known.
+    fn set_calendar(&mut self, now: Instant, unix_ms: Option<u64>);
+
     fn figures(&self) -> Vec<Figure>;
 
     /// Passes an input to the node, and returns the reason if the node rejects it.

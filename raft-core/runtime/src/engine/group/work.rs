@@ -162,7 +162,8 @@ impl<F: Format> MachineWorker<F> {
                 Task::CopyState => state_copy = Some(StateCopy::of(self.machine.machine())),
                 Task::Measure => {
                     let hint = contain(|| self.machine.machine().size_hint());
-                    state_bytes = Some(hint.ok().flatten().unwrap_or(u64::MAX));
+                    let hint = hint.ok().flatten().unwrap_or(u64::MAX);
+                    state_bytes = Some(hint.saturating_add(self.machine.recorded_bytes()));
                 }
                 Task::CheckReload(id) => {
                     reload_check = Some((id, ReloadCheck::begin(&mut self.machine)?));

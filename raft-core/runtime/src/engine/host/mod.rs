@@ -4,6 +4,7 @@
 //! `coordinator` knows all parts, and passes events between them. The files in this directory run one
 //! replica of any group, and give it the disk and the network that all replicas share.
 
+mod clocks;
 mod connections;
 mod coordinator;
 mod disk;
@@ -17,6 +18,7 @@ mod replica;
 mod saves;
 mod services;
 
+pub use self::clocks::WallClock;
 pub(super) use self::{
     coordinator::Host,
     groups::NamedGroups,

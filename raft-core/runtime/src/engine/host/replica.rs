@@ -11,6 +11,7 @@ use raft_core::{
 };
 
 use super::{
+    clocks::Clocks,
     connections::peers::{Lane, Peers},
     disk::Disk,
     monitoring::{comparison, replica_health::status_of, slow_leader::Slowness},
@@ -121,6 +122,14 @@ impl HostedReplica {
     /// Returns when a comparison needs a turn, even if the group is idle.
     pub(super) fn comparison_deadline(&self) -> Option<Instant> {
         Some(self.engine_time(self.group.comparer().deadline()?))
+    }
+
+    /// Gives a leader the calendar time, if its state machine uses that. Call this at the start of a turn.
+    pub(super) fn update_calendar(&mut self, now: Instant, clocks: &mut Clocks) {
+        if self.group.needs_calendar() {
+            let unix_ms = clocks.agree(now, self.node());
+            self.group.set_calendar(self.clock(now), unix_ms);
+        }
     }
 
     /// Passes an input to the node, and returns whether the node has accepted it.

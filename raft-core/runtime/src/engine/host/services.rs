@@ -3,6 +3,7 @@
 use raft_core::{GroupId, Instant, NodeId};
 
 use super::{
+    clocks::Clocks,
     connections::{
         peers::{Lane, Peers},
         raft_messages::Messages,
@@ -20,6 +21,7 @@ pub(super) struct Resources {
     pub(super) messages: Messages,
     pub(super) disk: Disk,
     pub(super) outbox: Outbox,
+    pub(super) clocks: Clocks,
 }
 
 /// The access to the [`Resources`] and the network for one event.
@@ -30,6 +32,7 @@ pub(super) struct Services<'a> {
     pub(super) messages: &'a mut Messages,
     pub(super) disk: &'a mut Disk,
     pub(super) outbox: &'a mut Outbox,
+    pub(super) clocks: &'a mut Clocks,
 }
 
 impl Resources {
@@ -38,8 +41,8 @@ impl Resources {
         now: Instant,
         network: &'a mut Network,
     ) -> Services<'a> {
-        let Self { peers, messages, disk, outbox } = self;
-        Services { now, network, peers, messages, disk, outbox }
+        let Self { peers, messages, disk, outbox, clocks } = self;
+        Services { now, network, peers, messages, disk, outbox, clocks }
     }
 }
 

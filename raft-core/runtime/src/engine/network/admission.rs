@@ -372,7 +372,7 @@ fn parse_request(frame: &[u8]) -> Option<Request> {
             }
             Kind::Write
         }
-        variant::CHANGE | variant::MEMBERS => return None,
+        variant::CHANGE | variant::MEMBERS | variant::AWAIT_EVENTS => return None,
         _ => Kind::Read,
     };
     Some(Request { key: key(route, tag.call.0), kind, is_retry: tag.attempt > 1 })

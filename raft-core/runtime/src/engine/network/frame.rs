@@ -53,14 +53,16 @@ pub(in crate::engine) mod variant {
     pub(in crate::engine) const WRITE: u32 = 0;
     pub(in crate::engine) const CHANGE: u32 = 4;
     pub(in crate::engine) const MEMBERS: u32 = 6;
-    /// `Read`, `Watch`, `Unwatch`, `CheckWatches` and `Members`.
-    pub(in crate::engine) const READS: [u32; 5] = [1, 2, 3, 5, 6];
-    /// The writes `Run`, `InSession` and `Batch`.
-    pub(in crate::engine) const COMMANDS: [u32; 3] = [0, 1, BATCH];
+    pub(in crate::engine) const AWAIT_EVENTS: u32 = 8;
+    /// `Read`, `Watch`, `Unwatch`, `CheckWatches`, `Members`, `Events` and `AwaitEvents`.
+    pub(in crate::engine) const READS: [u32; 7] = [1, 2, 3, 5, 6, 7, 8];
+    /// The writes `Run`, `InSession`, `Batch` and `Keyed`.
+    pub(in crate::engine) const COMMANDS: [u32; 4] = [0, 1, BATCH, KEYED];
     /// The last of the writes `Run`, `InSession`, `Open`, `KeepAlive` and `Close`.
     pub(in crate::engine) const CLOSE: u32 = 4;
     pub(in crate::engine) const CLOSE_OWN: u32 = 8;
     pub(in crate::engine) const BATCH: u32 = 9;
+    pub(in crate::engine) const KEYED: u32 = 10;
 }
 
 /// A core frame that carries no value of the state machine.
@@ -270,6 +272,10 @@ pub(in crate::engine) enum Control {
     Forbidden(String),
     /// A step in the repair of corrupt entries.
     Entries(EntriesFrame),
+    /// Asks a peer for a [`Control::Clock`].
+    AskClock,
+    /// The sender's wall clock, in milliseconds since 1970.
+    Clock(u64),
 }
 
 /// Appends a frame of the given kind to `out`, unless `write_body` returns `false`.
@@ -329,8 +335,8 @@ pub(in crate::engine) fn response_head(frame: &[u8]) -> Option<(Tag, bool)> {
     match split(frame) {
         (Some(kind::ANSWER), body) => {
             let (tag, answer) = postcard::take_from_bytes(body).ok()?;
-            // `Written` with `Reply` or `Replayed`, `Read` and `Batch`.
-            Some((tag, matches!(answer, [0, 0 | 1, ..] | [1 | 13, ..])))
+            // `Written` with `Reply` or `Replayed`, `Read`, `Batch` and `Events`.
+            Some((tag, matches!(answer, [0, 0 | 1, ..] | [1 | 13 | 14, ..])))
         }
         (Some(kind::CONTROL), body) => match Control::decode(body)? {
             Control::Interface(tag, _) => Some((tag, false)),

@@ -105,6 +105,13 @@ pub(crate) fn encode_request<C: Message + Clone, Q: Message + Clone>(
                 let write = Write::InSession { session, serial, acknowledged, command: () };
                 write_stamped(tag, Request::Write(write), command, stamp, out)
             }
+            Request::Write(Write::Keyed(ref key, ref command)) => write_stamped(
+                tag,
+                Request::Write(Write::Keyed(key.clone(), ())),
+                command,
+                stamp,
+                out,
+            ),
             Request::Read(read, ref query) => {
                 write_stamped(tag, Request::Read(read, ()), query, stamp, out)
             }
@@ -208,7 +215,9 @@ pub(crate) fn commands_of<M: Replicated>(frame: &[u8]) -> Vec<M::Command> {
     let encoding = stamp.map_or(Syntax::Postcard, |stamp| stamp.encoding);
 
     match decode_request::<M>(content, encoding) {
-        Ok(Request::Write(Write::Run(command) | Write::InSession { command, .. })) => vec![command],
+        Ok(Request::Write(
+            Write::Run(command) | Write::InSession { command, .. } | Write::Keyed(_, command),
+        )) => vec![command],
         Ok(Request::Write(Write::Batch { commands, .. })) => commands,
         _ => Vec::new(),
     }

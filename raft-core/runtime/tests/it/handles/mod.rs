@@ -9,6 +9,7 @@ mod catalogue;
 mod cluster;
 mod comparison;
 mod crowding;
+mod front;
 mod group_recovery;
 mod groups;
 mod hosts;

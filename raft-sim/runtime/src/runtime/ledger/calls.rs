@@ -32,11 +32,11 @@ pub(super) struct Answer {
 
 pub(super) struct Call {
     pub(super) process: usize,
-    began: Ns,
+    pub(super) began: Ns,
     /// The time by which the call must complete, or `Ns::MAX` if no deadline applies (any more).
     pub(super) due: Ns,
     /// The number of steps that the call's result must reflect.
-    min_steps: usize,
+    pub(super) min_steps: usize,
     /// The step in which the call's command was applied.
     pub(super) step: Option<usize>,
     /// The error that promised the caller that the command has no effect.
@@ -49,6 +49,8 @@ pub(super) struct Call {
     latest: Option<Vec<u8>>,
     /// Whether every state machine panics on the command or the query.
     pub(super) is_poison: bool,
+    /// Whether the write has been repeated with its idempotency key.
+    pub(super) is_repeated: bool,
     is_unknown: bool,
 }
 
@@ -94,6 +96,7 @@ impl Ledger {
             foreign_answers: Vec::new(),
             latest: None,
             is_poison,
+            is_repeated: false,
             is_unknown: false,
         });
         id
@@ -174,6 +177,8 @@ impl Ledger {
         let Some(call) = self.calls.get_mut(id) else { return };
         let earlier = call.step.replace(self.steps.len());
         let rejection = call.rejection.clone();
+        let defect =
+            if call.is_repeated { Defect::KeyForgotten } else { Defect::WriteAppliedTwice };
         self.time.on_command(call.began, at);
         if self.resumes_batch(id, at) {
             self.points.push(Point::BatchCut);
@@ -185,7 +190,7 @@ impl Ledger {
                 .about(&[&operation(id), &first, &index])
         });
 
-        self.check(Defect::WriteAppliedTwice, Some(node), twice);
+        self.check(defect, Some(node), twice);
         let rejected = rejection.map(|reason| applied_after_failure(id, index, &reason));
         self.check(Defect::FailedWriteApplied, Some(node), rejected);
 

@@ -6,6 +6,7 @@
 //! runs a fresh state machine through them.
 
 mod calls;
+mod front;
 mod generations;
 mod leaders;
 mod members;
@@ -28,12 +29,14 @@ use serde::Serialize;
 
 use self::{
     calls::{Answer, Call},
+    front::Front,
     leaders::Unreported,
     members::Members,
     time::ReplicatedTime,
 };
 pub(super) use self::{
     calls::{CallId, Purpose},
+    front::{Abilities, Emitted, Repeatable, START_MS, events_of},
     replay::Mismatch,
 };
 use crate::{
@@ -82,6 +85,8 @@ pub(super) enum Input {
     Command(CallId, Vec<u8>),
     SessionEnded(SessionId),
     Tick,
+    /// A calendar tick, with its time.
+    Calendar(u64),
 }
 
 /// Something that a state machine has revealed about its state.
@@ -127,7 +132,7 @@ impl Part for Step {
         match self.input {
             Input::Command(call, _) => operation(call).add_to(subject),
             Input::SessionEnded(session) => session.add_to(subject),
-            Input::Tick => {}
+            Input::Tick | Input::Calendar(_) => {}
         }
     }
 }
@@ -169,6 +174,7 @@ pub(super) struct Ledger {
     unreported: BTreeMap<NodeId, Unreported>,
     members: Members,
     time: ReplicatedTime,
+    pub(super) front: Front,
     /// Whether the schedule has no faults and healing has not begun, so that nothing may time out or
     /// expire.
     pub(super) is_calm: bool,
@@ -222,6 +228,7 @@ impl SharedLedger {
             unreported: BTreeMap::new(),
             members: Members::default(),
             time: ReplicatedTime::default(),
+            front: Front::default(),
             is_calm: false,
             poisons_next: false,
             poisoned: BTreeSet::new(),
@@ -233,6 +240,11 @@ impl SharedLedger {
         };
 
         Self { ledger: Arc::new(Mutex::new(ledger)), generation: 0 }
+    }
+
+    pub(super) fn with(self, abilities: Abilities) -> Self {
+        self.lock().front.abilities = abilities;
+        self
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Ledger> {
@@ -281,6 +293,7 @@ impl Ledger {
             }
             Input::SessionEnded(session) => format!("the end of {session}"),
             Input::Tick => "a tick".to_owned(),
+            Input::Calendar(unix_ms) => format!("the calendar time {unix_ms}"),
         };
         format!("{cause} at index {}", context.index)
     }
@@ -371,6 +384,7 @@ impl Ledger {
         match step.input {
             Input::Command(call, _) => self.on_command(node, call, at),
             Input::SessionEnded(session) => self.on_session_ended(node, session, at.index),
+            Input::Calendar(unix_ms) => self.on_calendar_tick(node, unix_ms),
             Input::Tick => {}
         }
         self.steps.push(step);
@@ -524,6 +538,7 @@ impl Ledger {
         self.members = Members::default();
         self.time = ReplicatedTime::default();
         self.poisoned.clear();
+        self.front.rewind();
 
         self.sessions.clear();
         for step in &self.steps {

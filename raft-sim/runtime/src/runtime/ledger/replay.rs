@@ -125,6 +125,7 @@ fn repeat<A: Application>(machine: &mut A::Machine, step: &Step) -> Vec<u8> {
         }
         Input::SessionEnded(session) => machine.session_ended(&step.context, *session),
         Input::Tick => machine.replicated_tick(&step.context),
+        Input::Calendar(unix_ms) => machine.calendar_tick(&step.context, *unix_ms),
     }
     Vec::new()
 }

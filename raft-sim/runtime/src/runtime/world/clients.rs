@@ -50,6 +50,8 @@ pub(super) enum Choice {
     Burst = 3,
     /// The timeout, and whether the caller drops the call.
     Timeout = 4,
+    /// Idempotency keys and the feed.
+    Front = 5,
     /// The pause before a sporadic call to a named group, and the kind of that call.
     Sporadic = 7,
 }
@@ -87,6 +89,12 @@ pub(super) struct HeldSession<A: Application> {
     /// Declared first, so that the client stops relying on the session before it is closed.
     reliance: Reliance,
     session: Session<Machine<A>>,
+}
+
+impl<A: Application> HeldSession<A> {
+    pub(super) const fn id(&self) -> SessionId {
+        self.session.id()
+    }
 }
 
 /// A session, and the ledger of the generation that has opened it.
@@ -187,6 +195,10 @@ impl<'a, A: Application> Caller<'a, A> {
                         self.close_session(unused).await;
                     }
                 }
+                6..=8 if self.ledger.lock().front.abilities.feed => {
+                    let count_max = 1 + self.word(op, Choice::Front) % 32;
+                    self.tasks.spawn(Duty::Background, Rc::clone(&self).read_feed(count_max));
+                }
                 _ => {}
             }
 
@@ -229,8 +241,12 @@ impl<'a, A: Application> Caller<'a, A> {
             _ => None,
         };
 
+        let has_key =
+            self.ledger.lock().front.abilities.keys && self.word(op, Choice::Front) & 1 == 0;
         if matches!(op.call, kv::Call::Get { .. }) {
             drop(self.read_for(op).await);
+        } else if has_key {
+            self.write_and_repeat(op, session).await;
         } else if word % 16 == 3 {
             let (id, mut call) = self.start_write(op, session.as_deref(), None);
             poll_once(&mut call);
@@ -271,7 +287,8 @@ impl<'a, A: Application> Caller<'a, A> {
             drop(session);
         }
 
-        let result = call.await.map(|reply| encode(&reply));
+        let result = call.await.inspect(|reply| self.application.on_reply(reply));
+        let result = result.map(|reply| encode(&reply));
         self.ledger.lock().end_write(id, &result);
         result.map(drop)
     }

@@ -11,6 +11,7 @@ mod damage;
 mod defences;
 mod evidence;
 mod faults;
+mod front;
 mod goals;
 mod groups;
 mod help;
@@ -58,7 +59,7 @@ use self::{
 };
 use super::{
     Application,
-    ledger::{Mismatch, SharedLedger},
+    ledger::{Abilities, Mismatch, SharedLedger},
     stream::Net,
 };
 use crate::{
@@ -255,7 +256,7 @@ impl<'a, A: Application> World<'a, A> {
             queue: Queue::new(),
             watch: Watch::new(oracles(schedule, options), options.trace),
             reporter: Reporter::new(LogIndex::ZERO),
-            ledger: SharedLedger::new::<A::Machine>(options.trace),
+            ledger: SharedLedger::new::<A::Machine>(options.trace).with(Abilities::of(schedule)),
             net,
             net_timer: Alarm::default(),
             partitions: Partitions::default(),

@@ -25,7 +25,10 @@ use super::{
 use crate::{
     oracle::{Details, Phase, hung_leader::PendingWrite, servers},
     random::prf::Prf,
-    runtime::{Application, ledger::SharedLedger},
+    runtime::{
+        Application,
+        ledger::{START_MS, SharedLedger},
+    },
     schedule::check::TIME_MAX_NS,
     units::Ns,
     world::clock::Clock,
@@ -189,7 +192,7 @@ impl<'a, A: Application> World<'a, A> {
         let mut seed = [0; 32];
         let word = self.fates.boot_seed(host as u64 + 1, self.hosts[host].boots);
         seed[..8].copy_from_slice(&word.to_le_bytes());
-        Entropy { seed, unix_ms: 1_700_000_000_000 + self.now() / 1_000_000 }
+        Entropy { seed, unix_ms: START_MS + self.now() / 1_000_000 }
     }
 
     /// Returns whether the certificate of `host` excludes administration. The clients of named groups
@@ -254,7 +257,12 @@ impl<'a, A: Application> World<'a, A> {
     }
 
     /// Makes `engine` the process on `host`, and starts its clients.
-    pub(super) fn launch(&mut self, host: usize, Started { engine, handle, runtime }: Started<A>) {
+    pub(super) fn launch(
+        &mut self,
+        host: usize,
+        Started { mut engine, handle, runtime }: Started<A>,
+    ) {
+        engine.set_wall_clock(self.wall_clock(host));
         let hosts = runtime.clone();
         let caller = self.new_caller(host, handle, hosts, self.ledger.clone(), Tasks::default());
         if runtime.is_none() {
@@ -381,6 +389,7 @@ impl<'a, A: Application> World<'a, A> {
         self.sync_ledger();
         self.check_leadership(host);
         self.check_hung_leader(host);
+        self.note_wrong_majority(host);
         self.observe_groups(host);
 
         let carried_out = trigger.map_or(usize::MAX, |trigger| trigger.outputs_left());

@@ -5,6 +5,7 @@ mod requests;
 mod snapshots;
 mod space;
 mod subscribers;
+mod waiting;
 
 use std::{
     any::Any,
@@ -27,7 +28,7 @@ use raft_core::{
 };
 use slab::Slab;
 
-use self::{space::HeldWrite, subscribers::Subscribers};
+use self::{space::HeldWrite, subscribers::Subscribers, waiting::Waiting};
 use super::{
     Caller, Group, GroupOutput, Requester, Restart,
     comparison::{Comparer, Context},
@@ -94,6 +95,7 @@ pub(in crate::engine) struct Replica<F: Format> {
     /// The slots in `held_writes` of the writes that wait for a trial.
     purges: Purges<usize>,
     held_writes: Slab<HeldWrite<F::Command>>,
+    waiting: Waiting<F>,
     snapshots: SnapshotPolicy,
     builder: SnapshotBuilder,
     checks: Checks,
@@ -151,6 +153,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
             is_out_of_space: false,
             purges: Purges::new(),
             held_writes: Slab::new(),
+            waiting: Waiting::new(),
             snapshots: SnapshotPolicy::default(),
             builder: SnapshotBuilder::new(),
             checks: Checks::default(),
@@ -332,6 +335,14 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         self.rules.is_adopted()
     }
 
+    fn needs_calendar(&mut self) -> bool {
+        self.server.replica_mut().needs_calendar()
+    }
+
+    fn set_calendar(&mut self, now: Instant, unix_ms: Option<u64>) {
+        self.server.replica_mut().set_calendar(now, unix_ms);
+    }
+
     fn figures(&self) -> Vec<Figure> {
         self.server.figures().into()
     }
@@ -427,6 +438,9 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         self.follow_snapshot_policy(now);
 
         self.rules.advance(now, self.server.replica_mut());
+        if !self.waiting.is_empty() {
+            self.release_waiting(now);
+        }
         for (tag, request) in requests.drain(..) {
             let is_local =
                 matches!(request, Request::Read(read, _) if read.level == ReadLevel::Local);
@@ -471,6 +485,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             self.notice_at(),
             self.tasks.deadline(),
             self.trials_at(),
+            self.waiting.deadline(),
         ])
     }
 
@@ -479,6 +494,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             self.server.deadline_without_heartbeats(),
             self.tasks.deadline(),
             self.trials_at(),
+            self.waiting.deadline(),
         ])
     }
 
@@ -489,6 +505,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     fn is_quiescent(&self) -> bool {
         self.tasks.is_idle()
             && self.purges.is_idle()
+            && self.waiting.is_empty()
             && self.server.is_quiescent()
             && !self.comparer.is_leading()
     }

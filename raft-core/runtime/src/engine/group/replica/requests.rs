@@ -48,7 +48,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
                 if let Request::Write(Write::Batch { commands, .. }) = &mut request {
                     commands.truncate(self.batch_commands_max);
                 }
-                self.ask(now, from, tag, request);
+                self.ask_or_wait(now, from, tag, request);
             }
             Err(never) => self.reject_unreadable(from, tag, typed::blame(never, content, stamp)),
         }
@@ -88,6 +88,10 @@ impl<F: Format + Replicated + Send> Replica<F> {
         {
             let election_ns = node.options().election_max_ns;
             limits.ttl_min_ns = limits.ttl_min_ns.max(election_ns.saturating_add(1));
+        }
+
+        if let Request::Events { bytes_max, .. } = &mut request {
+            *bytes_max = (*bytes_max).min(self.frame_bytes_max as u64 / 2);
         }
 
         if let Request::Change(change) = &mut request
@@ -137,7 +141,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
     #[cold]
     fn withhold(&self, to: Requester, answer: AnswerOf<F>) -> AnswerOf<F> {
         match answer {
-            Answer::Read { .. } => self.refusal(to),
+            Answer::Read { .. } | Answer::Events(_) => self.refusal(to),
             Answer::Written(Response::Reply(_) | Response::Replayed(_)) => {
                 if self.comparer.alarm().is_split() {
                     Answer::Written(Response::ReplyLost { digest: 0 })
@@ -275,7 +279,10 @@ const fn needs_state<C, Q>(request: &Request<C, Q>) -> bool {
         Request::Read(..)
             | Request::Watch(..)
             | Request::CheckWatches(_)
-            | Request::Write(Write::Run(_) | Write::InSession { .. } | Write::Batch { .. })
+            | Request::Events { .. }
+            | Request::Write(
+                Write::Run(_) | Write::InSession { .. } | Write::Batch { .. } | Write::Keyed(..)
+            )
     )
 }
 

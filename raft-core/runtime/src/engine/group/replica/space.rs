@@ -27,13 +27,6 @@ pub(super) struct HeldWrite<C> {
     write: Write<C>,
 }
 
-const fn command_of<C>(write: &Write<C>) -> Option<&C> {
-    match write {
-        Write::Run(command) | Write::InSession { command, .. } => Some(command),
-        _ => None,
-    }
-}
-
 impl<F: Format + Replicated + Send> Replica<F> {
     /// Passes a request to a server that is out of space, unless its command needs a trial first.
     #[cold]
@@ -50,7 +43,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
         let needs_trial = |command: &&F::Command| {
             self.holds_trials() && contain(|| F::command_frees_space(command)).is_ok_and(|it| !it)
         };
-        let Some(profile) = command_of(&write).filter(needs_trial).map(Profile::of) else {
+        let Some(profile) = write.command().filter(needs_trial).map(Profile::of) else {
             return self.server.ask(now, from, tag, Request::Write(write));
         };
 
@@ -100,9 +93,12 @@ impl<F: Format + Replicated + Send> Replica<F> {
             let held = &self.held_writes[*slot];
             let at = match held.write {
                 Write::InSession { session, .. } => at.clone().by(session),
+                Write::Keyed(ref key, _) if let Some(session) = key.session => {
+                    at.clone().by(session)
+                }
                 _ => at.clone(),
             };
-            Some((at, command_of(&held.write)?.clone()))
+            Some((at, held.write.command()?.clone()))
         };
         let commands = contain(|| self.purges.round().filter_map(trial).collect());
         let job = move || Done::<F>::Tried(try_commands::<F>(state, commands.unwrap_or_default()));

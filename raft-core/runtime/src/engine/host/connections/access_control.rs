@@ -29,7 +29,7 @@ fn is_for_all(frame: &[u8]) -> bool {
         (_, Some((_, variant::WRITE, write))) => {
             matches!(
                 postcard::from_bytes(write),
-                Ok(..=variant::CLOSE | variant::CLOSE_OWN | variant::BATCH)
+                Ok(..=variant::CLOSE | variant::CLOSE_OWN | variant::BATCH | variant::KEYED)
             )
         }
         (_, Some((_, request, _))) => variant::READS.contains(&request),

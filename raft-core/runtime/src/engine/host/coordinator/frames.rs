@@ -243,6 +243,11 @@ impl Host {
                 self.note_failure(&from.to_string(), &Failure::new(FailureKind::Foreign, reason));
             }
             Control::NeedsEntryAfter(index) => self.groups.main.ensure_entry_after(now, index),
+            Control::AskClock => {
+                let clock = Control::Clock((self.resources.clocks.own)(now));
+                self.resources.lend(now, network).notify(from, &clock);
+            }
+            Control::Clock(unix_ms) => self.resources.clocks.on_reading(now, from, unix_ms),
             _ => {}
         }
         Ok(())

@@ -25,6 +25,7 @@ use std::{collections::BTreeSet, mem};
 use raft_core::{GroupId, Incarnation, Instant, Node, NodeId, Term};
 
 use super::{
+    clocks::WallClock,
     connections::{
         access_control::AccessControl, addresses::Addresses, clients::Clients, greeting::Greeter,
         isolation::Isolation,
@@ -160,6 +161,10 @@ impl Host {
         self.meters.certificate_expiry = unix_seconds;
     }
 
+    pub(in crate::engine) fn set_wall_clock(&mut self, clock: WallClock) {
+        self.resources.clocks.own = clock;
+    }
+
     /// Returns this server's greeting if it has changed since the last call.
     pub(in crate::engine) fn take_new_greeting(&mut self) -> Option<&Greeting> {
         self.greeter.take_new()
@@ -210,6 +215,7 @@ impl Host {
             self.next_refresh(),
             self.removals.deadline(),
             self.entry_repair.deadline(),
+            self.resources.clocks.deadline(),
         ])
     }
 
@@ -250,6 +256,7 @@ impl Host {
     }
 
     fn advance(&mut self, now: Instant, network: &mut Network) -> Result<()> {
+        self.groups.main.update_calendar(now, &mut self.resources.clocks);
         self.groups.main.group.tick(now);
         self.groups.main.group.begin_turn(now);
         if let Some((group, file)) = self.resources.disk.take_corrupt_snapshot() {
@@ -274,6 +281,7 @@ impl Host {
             self.run_main(now, network)?;
         }
 
+        self.resources.clocks.ask(now, network, &self.resources.peers);
         self.start_disk_work(now);
         Ok(())
     }

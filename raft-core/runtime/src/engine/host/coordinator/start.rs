@@ -17,6 +17,7 @@ use crate::{
         Defence, Level, ServerSettings, Settings, Start,
         group::{Group, Replica, Requester, capture_initial, check_loaded},
         host::{
+            clocks::Clocks,
             connections::{
                 access_control::AccessControl, addresses::Addresses, clients::Clients,
                 greeting::Greeter, raft_messages::Messages,
@@ -182,6 +183,7 @@ impl Host {
                 messages: Messages::new(own.options.level),
                 disk: Disk::new(storage, id),
                 outbox: Default::default(),
+                clocks: Clocks::new(unix_ms),
             },
             clients: Clients::new(own.clients_max),
             access: AccessControl::new(own.is_administrative),

@@ -82,7 +82,7 @@ impl<'a> Dispatch<'a> {
         }
 
         let named = self.groups.named.as_deref_mut()?;
-        let Services { now, network, peers, messages, disk, outbox } = &mut self.services;
+        let Services { now, network, peers, messages, disk, outbox, clocks } = &mut self.services;
         let io = Io {
             now: *now,
             shared: &mut named.shared,
@@ -94,6 +94,7 @@ impl<'a> Dispatch<'a> {
             messages,
             disk,
             outbox,
+            clocks,
         };
         Some((&mut named.table, io))
     }

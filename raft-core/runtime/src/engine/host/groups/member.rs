@@ -131,6 +131,7 @@ impl Member {
                 if !(self.is_retiring && self.replica.is_blank()) {
                     self.advance_entrance(io)?;
                 }
+                self.replica.update_calendar(io.now, io.clocks);
                 self.tick_if_due(io);
                 self.compare_settings(io);
                 self.replica.group.begin_turn(now);

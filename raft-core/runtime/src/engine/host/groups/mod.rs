@@ -84,6 +84,7 @@ pub(crate) use self::{
     stopped::GroupRecord,
 };
 use super::{
+    clocks::Clocks,
     connections::{
         peers::{Lane, Peers},
         raft_messages::Messages,
@@ -171,6 +172,7 @@ struct Io<'a> {
     messages: &'a mut Messages,
     disk: &'a mut Disk,
     outbox: &'a mut Outbox,
+    clocks: &'a mut Clocks,
 }
 
 impl Io<'_> {
@@ -186,8 +188,8 @@ impl Io<'_> {
     }
 
     const fn services(&mut self) -> Services<'_> {
-        let Self { now, network, peers, messages, disk, outbox, .. } = self;
-        Services { now: *now, network, peers, messages, disk, outbox }
+        let Self { now, network, peers, messages, disk, outbox, clocks, .. } = self;
+        Services { now: *now, network, peers, messages, disk, outbox, clocks }
     }
 
     fn signal(&mut self, to: NodeId, group: GroupId, signal: GroupSignal) {

@@ -49,7 +49,7 @@ use crate::{
     oracle::{About, Checked, InGroup, Oracles, Phase, servers},
     runtime::{
         Application,
-        ledger::{Mismatch, SharedLedger},
+        ledger::{Abilities, Mismatch, SharedLedger},
     },
     schedule::{Schedule, swarm::has_named_groups},
     units::Ns,
@@ -186,7 +186,7 @@ impl Groups {
             let word = fates.choose(CHOOSE_LAYOUT, number, u64::MAX);
             Group {
                 is_on_disk: number == ON_DISK,
-                ledger: SharedLedger::new::<A::Machine>(is_tracing),
+                ledger: SharedLedger::new::<A::Machine>(is_tracing).with(Abilities::of(schedule)),
                 layout: Layout::new(&name, &pool, word),
                 name,
                 stage: Stage::Serving,

@@ -53,6 +53,10 @@ impl<A: Application> World<'_, A> {
         let operator = self.operator();
         self.spawn_client(operator, Duty::Calls, async |client| client.use_session().await);
 
+        if self.ledger.lock().front.abilities.feed {
+            self.spawn_client(operator, Duty::Background, |client| client.read_feed(u64::MAX));
+        }
+
         let takes_backup = (self.schedule.key.k0 >> SKIP_BACKUP_BIT) & 1 == 0;
         if takes_backup {
             self.spawn_client(operator, Duty::Calls, async |client| client.complete_backup().await);

@@ -1,0 +1,62 @@
+//! State machines that emit events or use the calendar.
+
+use raft_runtime::Emits;
+
+use super::*;
+
+const WEEK_MS: u64 = 7 * 86_400_000;
+
+/// The first command sets an alarm for the same time next week.
+#[derive(Default, Serialize, Deserialize)]
+struct Alarm {
+    unix_ms: u64,
+    due_ms: Option<u64>,
+    has_rung: bool,
+}
+
+machine!(
+    Alarm,
+    |alarm, _, _| {
+        assert!(alarm.unix_ms > 0, "the time precedes the first command");
+        *alarm.due_ms.get_or_insert(alarm.unix_ms + WEEK_MS)
+    },
+    fn uses_calendar(&self) -> bool {
+        true
+    },
+    fn calendar_tick(&mut self, _: &Applying, unix_ms: u64) {
+        self.unix_ms = unix_ms;
+        self.has_rung = self.due_ms.is_some_and(|due_ms| due_ms <= unix_ms);
+    },
+    fn calendar_deadline_ms(&self) -> Option<u64> {
+        self.due_ms.filter(|_| !self.has_rung)
+    }
+);
+
+#[test]
+fn a_distant_date_is_reached_and_can_be_replayed() {
+    let simulation =
+        Simulation::new(Alarm::default).commands(Just(0)).invariant(|alarm| !alarm.has_rung);
+    let text = panic_of(|| simulation.check(0..1));
+    assert_has(&text, &["`calendar_tick` gets the time", "Then the invariant"]);
+    assert_has(&panic_of(|| simulation.replay(file_in(&text))), &["the invariant at"]);
+}
+
+/// Announces all its members at each command, in the order of a hash table.
+#[derive(Default, Serialize, Deserialize)]
+struct Roll(HashSet<u64>);
+
+impl Emits for Roll {
+    type Event = u64;
+}
+
+machine!(Roll, |roll, at, member| {
+    roll.0.insert(member);
+    Vec::from_iter(&roll.0).into_iter().for_each(|member| Self::emit(at, member));
+    0
+});
+
+#[test]
+fn events_in_the_order_of_a_hash_table_are_found() {
+    let text = panic_of(|| Simulation::new(Roll::default).commands(0..20_u64).check(0..1));
+    assert_has(&text, &["their events differ"]);
+}
