@@ -36,6 +36,8 @@ pub(super) struct Shared {
 pub(super) struct Records {
     /// The steps that the state machines have started.
     pub(super) log: Vec<Step>,
+    /// The replies by the digests of their outcomes.
+    pub(super) replies: BTreeMap<u64, Encoded>,
     snapshots: BTreeMap<SnapshotKey, Snapshot>,
 }
 
@@ -133,7 +135,9 @@ impl<R: Release> Adapter<R> {
     fn apply_command(&mut self, at: &Applying, command: &Encoded) -> Checked<Outcome> {
         let converted = self.shared.versions.command_for(self.is_old, command)?;
         let reply = self.machine.get_mut().apply(at, &converted)?;
-        self.outcome(Role::Reply, reply)
+        let outcome = self.outcome(Role::Reply, reply.clone())?;
+        self.shared.records().replies.insert(outcome.digest, reply);
+        Ok(outcome)
     }
 
     fn answer(&self, query: &Encoded) -> Checked<Outcome> {

@@ -70,7 +70,7 @@ impl<'a, const IS_QUERY: bool> Deserialize<'a> for Request<IS_QUERY> {
 /// A reply or an answer. Equal values have equal bytes.
 #[derive(Deserialize)]
 pub(super) struct Outcome {
-    digest: u64,
+    pub(super) digest: u64,
     /// The JSON of the value, or its beginning.
     text: String,
 }

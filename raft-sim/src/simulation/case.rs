@@ -1,6 +1,10 @@
 //! The input of one simulated run: a schedule, and the commands and queries of its clients.
 
-use std::{cell::Cell, marker::PhantomData, sync::Arc};
+use std::{
+    cell::{Cell, RefCell},
+    marker::PhantomData,
+    sync::Arc,
+};
 
 use raft_core::Options;
 use raft_runtime::Machine;
@@ -8,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     adapter::{Adapter, Shared},
-    carried::{Command, Query, Request},
-    input::Generator,
+    carried::{Command, Outcome, Query, Request},
+    input::{Follower, Generator, NewFollower},
     instance::Versions,
     release::{First, Release, VersionOf, while_running},
     script::{Script, Step},
@@ -36,12 +40,18 @@ const QUERIES: usize = 8;
 const RAISE_ATTEMPTS: usize = 3;
 
 /// The commands and queries of one run.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Workload {
     /// The command of each write in the schedule, by its client and its number.
     pub(super) commands: Vec<((u32, u32), Encoded)>,
     pub(super) spare_commands: Vec<Encoded>,
     pub(super) queries: Vec<Encoded>,
+    /// Replaces the commands above, which then only serve as samples.
+    #[serde(skip)]
+    follower: Option<NewFollower>,
+    /// In a saved run, the commands that the follower has generated, in the order of their writes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) followed: Vec<Encoded>,
 }
 
 /// The changes of version that a schedule needs.
@@ -71,7 +81,7 @@ pub(super) fn generate(
     schedule.token = None;
     add_rollout(&mut schedule, rollout, &mut random);
 
-    let mut workload = Workload::default();
+    let mut workload = Workload { follower: commands.follower(), ..Workload::default() };
     for op in schedule.ops.iter().filter(|op| !matches!(op.call, Call::Get { .. })) {
         workload.commands.push(((op.client, op.number), commands.generate(random.word())?));
     }
@@ -136,7 +146,8 @@ impl Workload {
     }
 
     pub(super) fn all_commands_mut(&mut self) -> impl Iterator<Item = &mut Encoded> {
-        self.commands.iter_mut().map(|(_, command)| command).chain(&mut self.spare_commands)
+        let scheduled = self.commands.iter_mut().map(|(_, command)| command);
+        scheduled.chain(&mut self.spare_commands).chain(&mut self.followed)
     }
 
     /// Returns this workload without the commands of operations that `schedule` does not have.
@@ -148,9 +159,17 @@ impl Workload {
     }
 }
 
-/// Runs a schedule on the calling thread. Returns the outcome or a panic, and the cluster's log.
-pub(super) type Execute =
-    fn(&Versions, &Schedule, Arc<Workload>, &RunOptions) -> (Result<RunOutcome, String>, Script);
+/// The results of one run of a cluster.
+pub(super) struct Executed {
+    /// The outcome, or a panic.
+    pub(super) outcome: Result<RunOutcome, String>,
+    pub(super) log: Script,
+    /// The commands that have depended on replies.
+    pub(super) followed: Vec<Encoded>,
+}
+
+/// Runs a schedule on the calling thread.
+pub(super) type Execute = fn(&Versions, &Schedule, Arc<Workload>, &RunOptions) -> Executed;
 
 /// Returns the function that runs a cluster in which all servers have the code `F`.
 pub(super) fn without_upgrade<F: Machine + 'static>() -> Execute {
@@ -172,10 +191,11 @@ fn execute<F: Release, O: Release>(
     schedule: &Schedule,
     workload: Arc<Workload>,
     options: &RunOptions,
-) -> (Result<RunOutcome, String>, Script) {
+) -> Executed {
     let application = UserApplication::<F, O>::new(versions.clone(), workload);
     let run = || runtime::run(&application, schedule, options);
-    (while_running(versions, || guard::catch(run)), application.into_log())
+    let outcome = while_running(versions, || guard::catch(run));
+    Executed { outcome, followed: application.followed.take(), log: application.into_log() }
 }
 
 /// The user's state machines and a workload, for one run of the system `runtime`.
@@ -185,6 +205,8 @@ struct UserApplication<F, O> {
     /// The queries that every server can answer.
     queries: Vec<Encoded>,
     spare_commands_used: Cell<usize>,
+    follower: Option<RefCell<Box<dyn Follower>>>,
+    followed: RefCell<Vec<Encoded>>,
     types: PhantomData<fn() -> (F, O)>,
 }
 
@@ -193,8 +215,27 @@ impl<F, O> UserApplication<F, O> {
         let mut queries = workload.queries.clone();
         queries.retain(|query| !matches!(versions.query_for(true, query), Ok(None)));
 
-        let shared = Shared::new(versions);
-        Self { shared, workload, queries, spare_commands_used: Cell::new(0), types: PhantomData }
+        Self {
+            shared: Shared::new(versions),
+            follower: workload.follower.as_ref().map(|new| RefCell::new(new())),
+            followed: RefCell::default(),
+            workload,
+            queries,
+            spare_commands_used: Cell::new(0),
+            types: PhantomData,
+        }
+    }
+
+    /// Returns the next command, if the commands depend on replies.
+    fn follow(&self, word: u64) -> Option<Command> {
+        let mut followed = self.followed.borrow_mut();
+        let command = match &self.follower {
+            Some(follower) => {
+                follower.borrow().generate(word).unwrap_or_else(|error| panic!("{error}"))
+            }
+            None => self.workload.followed.get(followed.len())?.clone(),
+        };
+        Some(Request::of(followed.push_mut(command)))
     }
 
     fn into_log(self) -> Script {
@@ -220,7 +261,11 @@ impl<F: Release, O: Release> Application for UserApplication<F, O> {
         Adapter::new(Arc::clone(&self.shared), true)
     }
 
-    fn command(&self, op: &ClientOp, _word: u64) -> Command {
+    fn command(&self, op: &ClientOp, word: u64) -> Command {
+        if let Some(command) = self.follow(word) {
+            return command;
+        }
+
         let Workload { commands, spare_commands, .. } = &*self.workload;
         if let Some((_, command)) = commands.iter().find(|(key, _)| *key == (op.client, op.number))
         {
@@ -230,6 +275,14 @@ impl<F: Release, O: Release> Application for UserApplication<F, O> {
         let used = self.spare_commands_used.get();
         self.spare_commands_used.set(used + 1);
         Request::of(&spare_commands[used % spare_commands.len()])
+    }
+
+    fn on_reply(&self, outcome: &Outcome) {
+        if let Some(follower) = &self.follower
+            && let Some(reply) = self.shared.records().replies.get(&outcome.digest)
+        {
+            follower.borrow_mut().on_reply(reply);
+        }
     }
 
     fn query(&self, _op: &ClientOp, word: u64) -> Option<Query> {

@@ -1,5 +1,7 @@
 //! The generators of commands and queries.
 
+use std::sync::Arc;
+
 use proptest::{
     strategy::{Strategy, ValueTree},
     test_runner::{Config, RngAlgorithm, TestRng, TestRunner},
@@ -25,6 +27,58 @@ pub(super) trait Generator {
     /// Offers ever simpler forms of the value of `word` to `fails`, which returns whether it has
     /// adopted one.
     fn simplify(&self, _word: u64, _fails: &mut dyn FnMut(Encoded) -> bool) {}
+
+    /// Returns the source of commands for a running cluster, if they depend on its replies.
+    fn follower(&self) -> Option<NewFollower> {
+        None
+    }
+}
+
+/// Generates the commands of one run from the replies that its clients have received so far.
+pub(super) trait Follower {
+    fn on_reply(&mut self, reply: &Encoded);
+    fn generate(&self, word: u64) -> Result<Encoded, String>;
+}
+
+pub(super) type NewFollower = Arc<dyn Fn() -> Box<dyn Follower> + Send + Sync>;
+
+pub(super) struct FromReplies<G, R> {
+    pub(super) closure: Arc<G>,
+    pub(super) wire: Wire,
+    pub(super) replies: Vec<R>,
+}
+
+impl<C, R, G> Generator for FromReplies<G, R>
+where
+    C: Message,
+    R: Message,
+    G: Fn(&mut Random, &[R]) -> C + Send + Sync + 'static,
+{
+    fn generate(&self, word: u64) -> Result<Encoded, String> {
+        let value =
+            (self.closure)(&mut Random(Stream::new(word, Purpose::WORKLOAD)), &self.replies);
+        generated(&value, self.wire, word)
+    }
+
+    fn follower(&self) -> Option<NewFollower> {
+        let (closure, wire) = (Arc::clone(&self.closure), self.wire);
+        Some(Arc::new(move || {
+            Box::new(Self { closure: Arc::clone(&closure), wire, replies: Vec::new() })
+        }))
+    }
+}
+
+impl<G, R: Message> Follower for FromReplies<G, R>
+where
+    Self: Generator,
+{
+    fn on_reply(&mut self, reply: &Encoded) {
+        self.replies.extend(reply.payload.decode().ok());
+    }
+
+    fn generate(&self, word: u64) -> Result<Encoded, String> {
+        Generator::generate(self, word)
+    }
 }
 
 #[derive(Clone, Copy)]

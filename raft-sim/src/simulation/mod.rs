@@ -49,7 +49,7 @@ pub use self::random::Random;
 use self::{
     case::{Execute, Rollout},
     in_memory::InMemory,
-    input::{FromClosure, FromStrategy, Generator},
+    input::{FromClosure, FromReplies, FromStrategy, Generator},
     instance::{Code, Inspection, Versions},
     runner::{Report, Runner, SeedsOutcome},
     saved::Saved,
@@ -186,6 +186,19 @@ where
     pub fn commands_with(mut self, generate: impl Fn(&mut Random) -> F::Command + 'static) -> Self {
         self.commands =
             Some(Box::new(FromClosure { closure: generate, wire: Wire::newest::<F>() }));
+        self
+    }
+
+    /// Generates each command when a client sends it, with a closure that also gets the replies that all
+    /// clients have received so far, oldest first. It can therefore acknowledge a job that has been claimed.
+    /// Its result must depend only on its arguments.
+    pub fn commands_from_replies(
+        mut self,
+        generate: impl Fn(&mut Random, &[F::Reply]) -> F::Command + Send + Sync + 'static,
+    ) -> Self {
+        let (closure, wire) = (Arc::new(generate), Wire::newest::<F>());
+        self.commands =
+            Some(Box::new(FromReplies::<_, F::Reply> { closure, wire, replies: Vec::new() }));
         self
     }
 

@@ -8,13 +8,13 @@ use std::{
 use raft_core::rsm::ImageError;
 
 use super::{
-    case::{self, Execute, Rollout, Workload},
+    case::{self, Execute, Executed, Rollout, Workload},
     explain::Explanation,
     input::{Generator, Generators},
     instance::Versions,
     saved::Saved,
     script::Script,
-    value::shortened,
+    value::{Encoded, shortened},
 };
 use crate::{
     check::{self, Unsaved},
@@ -73,6 +73,7 @@ struct ClusterRun {
     outcome: Result<RunOutcome, String>,
     /// The cluster's log, unless the run hangs.
     log: Option<Script>,
+    followed: Vec<Encoded>,
 }
 
 /// Returns whether a run shows a defect. A run that exceeds its budget of events does not.
@@ -105,15 +106,21 @@ impl Runner {
             move || execute(&versions, &schedule, workload, &options)
         };
 
-        let (outcome, log) = match watched::wait(job) {
-            Ok((outcome, log)) => (outcome.map_err(|panic| format!("The code {panic}")), Some(log)),
+        let (outcome, log, followed) = match watched::wait(job) {
+            Ok(Executed { outcome, log, followed }) => {
+                (outcome.map_err(|panic| format!("The code {panic}")), Some(log), followed)
+            }
             Err(hang) => {
                 let node = hang.crash.node;
                 let how_long = hang.crash.message.replace(HANGS, "");
-                (Err(format!("n{node} hangs{how_long}. Look for an endless loop or a lock.")), None)
+                (
+                    Err(format!("n{node} hangs{how_long}. Look for an endless loop or a lock.")),
+                    None,
+                    Vec::new(),
+                )
             }
         };
-        ClusterRun { schedule, workload, outcome, log }
+        ClusterRun { schedule, workload, outcome, log, followed }
     }
 
     /// Continues the log of `run` until its deadlines have passed.
@@ -316,5 +323,7 @@ fn describe(run: &ClusterRun, preface: &str) -> Report {
                   run again. Look for a clock, a random number or a global variable.\n"
             .into(),
     };
-    Report { headline: "the cluster fails", text, saved: Saved::run(&run.schedule, &run.workload) }
+    let mut workload = Workload::clone(&run.workload);
+    workload.followed.clone_from(&run.followed);
+    Report { headline: "the cluster fails", text, saved: Saved::run(&run.schedule, &workload) }
 }

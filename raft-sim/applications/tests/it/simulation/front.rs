@@ -1,4 +1,4 @@
-//! State machines that emit events or use the calendar.
+//! State machines that emit events or use the calendar, and generators that see replies.
 
 use raft_runtime::Emits;
 
@@ -59,4 +59,30 @@ machine!(Roll, |roll, at, member| {
 fn events_in_the_order_of_a_hash_table_are_found() {
     let text = panic_of(|| Simulation::new(Roll::default).commands(0..20_u64).check(0..1));
     assert_has(&text, &["their events differ"]);
+}
+
+/// The command 0 claims a job, and replies with a token that no generator could guess. Any other command
+/// acknowledges the job with that token.
+#[derive(Default, Serialize, Deserialize)]
+struct Claims {
+    tokens: Vec<u64>,
+    acknowledged: u64,
+}
+
+machine!(Claims, |claims, at, token| {
+    if token == 0 {
+        return *claims.tokens.push_mut(at.now_ns * 1_000 + at.index.0);
+    }
+    claims.acknowledged += u64::from(claims.tokens.contains(&token));
+    0
+});
+
+#[test]
+fn a_generator_acknowledges_the_job_that_it_has_claimed() {
+    let simulation = Simulation::new(Claims::default)
+        .commands_from_replies(|_, replies| replies.last().copied().unwrap_or(0))
+        .invariant(|claims| claims.acknowledged == 0);
+    let text = panic_of(|| simulation.check(0..1));
+    assert_has(&text, &["writes 0 2.", "Then the invariant"]);
+    assert_has(&panic_of(|| simulation.replay(file_in(&text))), &["the invariant at"]);
 }
