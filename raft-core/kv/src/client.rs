@@ -11,7 +11,7 @@ use raft_runtime::{ClientConfig, Handle, Replicated};
 use crate::{error::Trouble, tls::Identity};
 
 /// The address of a client that is given none.
-pub(crate) const DEFAULT_SERVER: &str = "127.0.0.1:7001";
+pub const DEFAULT_SERVER: &str = "127.0.0.1:7001";
 
 /// Connects to the cluster named `cluster`, and fails as soon as each of `servers` has failed once.
 /// `timeout` is the default timeout of the handle's calls.
@@ -36,12 +36,12 @@ pub fn open_as<M: Replicated>(
     if let Some(identity) = identity {
         config = config.transport(identity.transport);
     }
+    Ok(open_with(config)?)
+}
 
+pub(crate) fn open_with<M: Replicated>(config: ClientConfig) -> raft_runtime::Result<Handle<M>> {
     let kv = raft_runtime::connect_with(config)?;
-    kv.connected().wait().map_err(|error| match servers {
-        [only] if only == DEFAULT_SERVER => format!("{error}; --servers sets another address"),
-        _ => error.to_string(),
-    })?;
+    kv.connected().wait()?;
     Ok(kv)
 }
 

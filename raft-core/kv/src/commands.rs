@@ -10,20 +10,18 @@ use std::{
     borrow::Cow,
     ffi::OsString,
     io::{self, IsTerminal, Write},
-    path::PathBuf,
     process::ExitCode,
     sync::LazyLock,
-    time::Duration,
 };
 
 use bytes::Bytes;
+use clap::ArgMatches;
 pub use keys::KeyCommand;
 pub use lock::Lock;
-use raft_core::rsm::machines::Kv;
-use raft_runtime::{Error, Handle};
+use raft_runtime::{ClientConfig, Config, Error};
 
 pub use crate::error::{ReaderGone, Trouble};
-use crate::{api::Api, client, settings::parse_seconds, tls::Identity};
+use crate::{api::Api, client};
 
 /// Returns the exit code for a result that is yes or no.
 fn exit_code(yes: bool) -> ExitCode {
@@ -75,48 +73,27 @@ pub(crate) fn print_change(line: String) -> Result<(), Error> {
     print(line).map_err(|error| Error::Unknown(error.to_string()))
 }
 
-const CLIENT_OPTIONS: &str = "Options of client commands";
-
-/// The flags that select a cluster.
-#[derive(Clone, Debug, clap::Args)]
+/// The cluster that a command addresses.
+#[derive(Debug)]
 pub struct Group {
-    /// Addresses of servers; one that responds is enough
-    #[arg(long, global = true, env = "KV_SERVERS", help_heading = CLIENT_OPTIONS)]
-    #[arg(value_delimiter = ',', default_value = client::DEFAULT_SERVER)]
-    pub servers: Vec<String>,
-    /// The name of the cluster
-    #[arg(long, global = true, env = "KV_CLUSTER", default_value = "kv")]
-    pub cluster: String,
-    /// Use mutual TLS with this identity file from `kv certs`
-    #[arg(long, global = true, env = "KV_CERTS")]
-    pub certs: Option<PathBuf>,
-    /// The timeout of a request, in seconds or with a unit
-    #[arg(long, global = true, env = "KV_TIMEOUT", default_value_t = 10, help_heading = CLIENT_OPTIONS)]
-    #[arg(value_parser = parse_seconds)]
-    pub timeout: u64,
+    client: ClientConfig,
+    /// Whether the address is the default, which an error then points out.
+    is_default: bool,
 }
 
 impl Group {
-    /// Reads the identity file, if one is set.
-    pub fn identity(&self) -> Result<Option<Identity>, Trouble> {
-        self.certs.as_deref().map(Identity::read).transpose()
-    }
-
-    /// Returns the timeout of a request.
-    #[must_use]
-    pub const fn patience(&self) -> Duration {
-        Duration::from_secs(self.timeout)
-    }
-
-    /// Connects to the cluster.
-    pub fn connect(&self) -> Result<Handle<Kv>, Trouble> {
-        client::open(&self.cluster, &self.servers, self.identity()?, self.patience())
+    /// Reads the flags of a client, including the identity file if one is set.
+    pub fn new(matches: &ArgMatches) -> Result<Self, Trouble> {
+        let mut servers = matches.get_many::<String>("servers").into_iter().flatten();
+        let is_default = servers.all(|server| server == client::DEFAULT_SERVER);
+        Ok(Self { client: Config::from_matches(matches)?.client(), is_default })
     }
 
     /// Runs `command` with a connection, and closes its sessions before the process can exit.
     fn with_api<T>(&self, command: impl FnOnce(&Api) -> Result<T, Trouble>) -> Result<T, Trouble> {
+        let advice = if self.is_default { "; --servers sets another address" } else { "" };
         let handle =
-            client::open_as(&self.cluster, &self.servers, self.identity()?, self.patience())?;
+            client::open_with(self.client.clone()).map_err(|error| format!("{error}{advice}"))?;
         let api = Api::new(handle);
 
         let result = command(&api);

@@ -4,7 +4,6 @@
 //! use the same state machine, client and lock as the program `kv`.
 
 pub mod api;
-pub mod backup;
 pub mod children;
 pub mod client;
 pub mod commands;
@@ -19,6 +18,5 @@ mod quota;
 mod recorder;
 pub mod server;
 pub mod settings;
-mod store;
 pub mod tls;
 mod unique_fields;

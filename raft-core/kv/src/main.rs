@@ -1,4 +1,5 @@
-//! The command line of the server and its clients.
+//! The command line of the server and its clients. The runtime adds the flags of a server, the operator's
+//! commands, and a variable for each flag.
 
 use std::{
     ffi::OsString,
@@ -7,30 +8,27 @@ use std::{
     process::ExitCode,
 };
 
-use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, parser::ValueSource};
+use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser};
 use raft_kv::{
-    backup,
+    client::DEFAULT_SERVER,
     commands::{Group, KeyCommand, ReaderGone, Trouble},
     demo::demo,
-    server::Serve,
+    machine::Keyspace,
+    server::{Serve, data_directory},
     settings, tls,
 };
-use raft_runtime::{AdminCommand, Error, RecoverArgs, RestoreArgs};
+use raft_runtime::{Config, Error};
 
 /// A replicated key-value store.
 #[derive(Parser)]
-#[command(name = "kv", version)]
+#[command(name = "kv", version, subcommand_required = true, arg_required_else_help = true)]
 struct Arguments {
+    /// `None` for a command of the runtime.
     #[command(subcommand)]
-    command: Command,
+    command: Option<Command>,
     /// A TOML file of settings, with the names of flags; flags and the environment override it
-    #[arg(long, global = true, env = "KV_CONFIG", value_name = "FILE")]
+    #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Print each result as a line of JSON
-    #[arg(long, global = true)]
-    json: bool,
-    #[command(flatten)]
-    group: Group,
 }
 
 #[derive(clap::Subcommand)]
@@ -48,27 +46,6 @@ enum Command {
         #[arg(last = true, required = true)]
         command: Vec<OsString>,
     },
-    #[command(flatten)]
-    Admin(AdminCommand),
-    /// Write a consistent backup to a file
-    Backup {
-        file: PathBuf,
-        /// Back up the directory of a stopped server instead of the running cluster
-        #[arg(long)]
-        data: Option<PathBuf>,
-    },
-    /// Check a backup without restoring it
-    Verify { file: PathBuf },
-    /// Prepare an empty directory, so that its server bootstraps a cluster from a backup
-    Restore {
-        #[command(flatten)]
-        what: RestoreArgs,
-        /// The data directory
-        #[arg(long)]
-        data: PathBuf,
-    },
-    /// Turn the stopped survivors of a lost majority into a new cluster; this may lose writes
-    Recover(RecoverArgs),
     /// Create certificates, which servers need to accept connections from other hosts
     Certs(tls::Certs),
     /// Start three servers, write, kill the leader, read everything back
@@ -103,21 +80,30 @@ fn report(error: &Trouble) -> u8 {
     }
 }
 
-/// Parses the command line, the environment and the file of settings.
-fn parse() -> Result<Arguments, Trouble> {
-    let program = settings::without_empty_variables(Arguments::command());
-    let matches = program.clone().try_get_matches()?;
-    let mut arguments = Arguments::from_arg_matches(&matches)?;
+/// Gives a flag of the runtime the default that it has in `kv`.
+fn with_own_default(flag: Arg) -> Arg {
+    match flag.get_id().as_str() {
+        "cluster" => flag.default_value("kv").help("The name of the cluster"),
+        "data" => flag.help("The data directory [default: kv-nID]"),
+        "servers" => flag.default_value(DEFAULT_SERVER).help("Addresses of servers; one is enough"),
+        "timeout" => flag.default_value("10s").help("The timeout of a request"),
+        "group" => flag.hide(true),
+        _ => flag,
+    }
+}
 
-    if let Some(file) = &arguments.config {
-        arguments = Arguments::from_arg_matches(&parse_again(program, file)?)?;
+/// Parses the command line, the environment and the file of settings.
+fn parse() -> Result<ArgMatches, Trouble> {
+    let mut program = Config::command(Arguments::command())?.mut_args(with_own_default);
+    for for_groups in ["groups", "create-group", "delete-group", "drain", "prefer"] {
+        program = program.mut_subcommand(for_groups, |command| command.hide(true));
     }
-    if let Command::Serve(serve) = &mut arguments.command
-        && matches.value_source("servers") == Some(ValueSource::CommandLine)
-    {
-        serve.warn_of("--servers has no effect on a server; use --peers or --join");
+
+    let matches = program.clone().try_get_matches()?;
+    match matches.get_one::<PathBuf>("config") {
+        Some(file) => parse_again(program, file),
+        None => Ok(matches),
     }
-    Ok(arguments)
 }
 
 /// Parses a valid command line with the settings in `file`, so that any mistake is in that file.
@@ -129,23 +115,30 @@ fn parse_again(program: clap::Command, file: &Path) -> Result<ArgMatches, Troubl
     })
 }
 
-fn run(Arguments { command, json, group, .. }: Arguments) -> Result<ExitCode, Trouble> {
-    match command {
-        Command::Keys(command) => command.run(&group, json),
-        Command::Admin(command) => group.administer(&command, json),
+fn run(matches: ArgMatches) -> Result<ExitCode, Trouble> {
+    let json = matches.get_flag("json");
+    let group = || Group::new(&matches);
+    if matches.contains_id("group") {
+        return Err("kv has no named groups; leave --group out".into());
+    }
+
+    match Arguments::from_arg_matches(&matches)?.command {
+        Some(Command::Keys(command)) => command.run(&group()?, json),
+        None if matches.subcommand_name() == Some("raise-version") => group()?.raise_version(json),
+        None => {
+            // The runtime carries out its command, and exits the process unless that fails.
+            let config = Config::from_matches(&matches)?.data(data_directory(&matches, 1));
+            raft_runtime::start_with_format(config, Keyspace::default())?;
+            Ok(ExitCode::SUCCESS)
+        }
         _ if json => {
             Err("--json works with put, get, delete, cas, list, txn, watch, quota, status \
                           and members; leave it out"
                 .into())
         }
-        Command::Serve(flags) => flags.run(&group),
-        Command::Lock { name, command } => group.lock(&name, &command),
-        Command::Backup { file, data: None } => group.backup(&file),
-        Command::Backup { file, data: Some(data) } => group.backup_stopped(&data, &file),
-        Command::Verify { file } => backup::verify(&file),
-        Command::Restore { what, data } => backup::restore(&what.file, &data, what.gap),
-        Command::Recover(flags) => group.recover(&flags.directories, flags.gap, flags.dry_run),
-        Command::Certs(certs) => certs.run(),
-        Command::Demo => demo(),
+        Some(Command::Serve(flags)) => flags.run(&matches),
+        Some(Command::Lock { name, command }) => group()?.lock(&name, &command),
+        Some(Command::Certs(certs)) => certs.run(),
+        Some(Command::Demo) => demo(),
     }
 }

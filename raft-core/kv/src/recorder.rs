@@ -12,10 +12,10 @@ const LIMIT_MEGABYTES: u64 = 256;
 #[derive(Clone, Debug, clap::Args)]
 pub struct Record {
     /// Record the node's inputs and outputs in this directory, for `raft-sim replay` and `raft-sim import`
-    #[arg(long = "record", env = "KV_RECORD", value_name = "DIR")]
+    #[arg(long = "record", value_name = "DIR")]
     dir: Option<PathBuf>,
     /// The size of the recordings to keep, in megabytes or with a unit [default: 256]
-    #[arg(long, env = "KV_RECORD_LIMIT", value_name = "MB", value_parser = parse_megabytes)]
+    #[arg(long, value_name = "MB", value_parser = parse_megabytes)]
     record_limit: Option<u64>,
 }
 

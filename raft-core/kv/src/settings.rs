@@ -1,10 +1,9 @@
 //! The values of settings, and their file, whose fields have the names of flags.
 
-use std::{collections::BTreeMap, env, fs::File, io::Read, path::Path};
+use std::{collections::BTreeMap, fs::File, io::Read, path::Path};
 
 use bytesize::{ByteSize, ParseOptions};
 use clap::{Arg, Command};
-use raft_runtime::parse_duration_or_seconds;
 use toml::{Table, Value};
 
 use crate::{commands::text, error::Trouble};
@@ -52,16 +51,6 @@ fn defaults(fields: Table, program: &Command) -> Result<BTreeMap<String, String>
     Ok(defaults)
 }
 
-/// Makes `command` treat an empty environment variable as one that is not set, as templates produce them.
-#[must_use]
-pub fn without_empty_variables(command: Command) -> Command {
-    let is_empty =
-        |flag: &Arg| flag.get_env().and_then(env::var_os).is_some_and(|value| value.is_empty());
-    command
-        .mut_args(|flag| if is_empty(&flag) { flag.env(None) } else { flag })
-        .mut_subcommands(without_empty_variables)
-}
-
 fn read(path: &Path) -> Result<Table, String> {
     let mut bytes = Vec::new();
     File::open(path)
@@ -95,8 +84,7 @@ fn to_text(flag: &Arg, name: &str, value: Value) -> Result<String, String> {
         )),
     };
     let is_switch = name == "join" || !flag.get_action().takes_values();
-    let is_list =
-        matches!(name, "peers" | "certs" | "allow-users") || flag.get_value_delimiter().is_some();
+    let is_list = matches!(name, "certs" | "allow-users") || flag.get_value_delimiter().is_some();
 
     let parts: Result<Vec<String>, String> = match value {
         Value::Boolean(is_on) if is_switch => return Ok(is_on.to_string()),
@@ -116,16 +104,6 @@ pub(crate) fn parse_boolean(text: &str) -> Option<bool> {
         "true" | "yes" | "on" | "1" => Some(true),
         "false" | "no" | "off" | "0" => Some(false),
         _ => None,
-    }
-}
-
-/// Parses a timeout, and rounds it up to seconds.
-pub(crate) fn parse_seconds(text: &str) -> Result<u64, &'static str> {
-    let seconds =
-        parse_duration_or_seconds(text).ok().map(|time| time.as_nanos().div_ceil(1_000_000_000));
-    match seconds {
-        Some(seconds @ 1..=86_400) => Ok(seconds as u64),
-        _ => Err("use a number of seconds or a time such as 10s, above zero and up to a day"),
     }
 }
 
@@ -161,15 +139,6 @@ mod tests {
         for bytes in [&b"\xff\xfea"[..], b"data = '\xfc'", b"i\0d\0=\x001\0"] {
             assert!(parse_file(bytes).unwrap_err().contains("save it as UTF-8"), "{bytes:?}");
         }
-    }
-
-    #[test]
-    fn a_timeout_is_rounded_up_to_seconds() {
-        assert_eq!(
-            ["10", "10s", "2m", "500ms"].map(parse_seconds),
-            [Ok(10), Ok(10), Ok(120), Ok(1)]
-        );
-        assert!(["0", "0s", "2d", "soon"].map(parse_seconds).iter().all(Result::is_err));
     }
 
     #[test]

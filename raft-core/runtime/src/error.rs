@@ -74,6 +74,9 @@ pub enum Error {
     /// A server or a check in the handle rejected an administrative request, for the given reason.
     #[error("{0}")]
     Declined(String),
+    /// The named group of the handle does not exist, and no running host has opened it. Contains the name.
+    #[error("there is no group `{0}`; check the name, or create the group")]
+    NoSuchGroup(String),
     /// The handle has too many pending calls.
     #[error("the call was not sent because too many are pending; retry when some have completed")]
     Overloaded,

@@ -51,6 +51,7 @@ mod console;
 #[doc(hidden)]
 pub mod engine;
 mod error;
+mod group_machine;
 mod handle;
 #[cfg(feature = "io")]
 mod log;
@@ -80,15 +81,14 @@ pub use config::{
 pub use console::{AdminCommand, Console, MemberChange};
 pub use engine::Observer;
 pub use error::{Error, Result};
+pub use group_machine::GroupMachine;
 pub use handle::{
     Admin, AppliedCommands, Backup, Handle, Leadership, Runtime, ServerStatus, Session, Watch,
 };
 #[cfg(feature = "io")]
 pub use log::{LogFormat, LogLevel, log_to_stderr, log_to_stderr_as, log_to_stderr_at};
 #[cfg(feature = "io")]
-pub use maintenance::{
-    GroupMachine, GroupsBackup, GroupsRecovery, Maintenance, Recovery, Restored, Survivor,
-};
+pub use maintenance::{GroupsBackup, GroupsRecovery, Maintenance, Recovery, Restored, Survivor};
 #[cfg(feature = "redb")]
 pub use on_disk::DiskKv;
 pub use on_disk::{DiskMachine, DiskResult, OnDisk};
@@ -96,7 +96,7 @@ pub use raft_core::{
     self, ConfigAction, ConfigChange, LogIndex, NodeId, ReadLevel, Role, Term,
     client::{Never, SessionEnd},
     rsm::{
-        Applying, DatabaseError, Encoding, Format, Limits, Machine, Plain, Scope, SessionId,
+        Applying, DatabaseError, Encoding, Format, Limits, Machine, Plain, Scope, Serde, SessionId,
         StateDigest, machines,
     },
 };

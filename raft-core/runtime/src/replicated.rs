@@ -24,7 +24,10 @@ impl<M> Replicated for M where
 }
 
 /// The application version from which the group of all hosts replicates the catalogue of groups.
-pub(crate) const HOSTS_VERSION: u32 = 2;
+pub(crate) const CATALOGUE_VERSION: u32 = 2;
+/// The newest application version of the group of all hosts. From this version, the catalogue places groups,
+/// creates a group without the hosts that are down, and records the preferred hosts.
+pub(crate) const HOSTS_VERSION: u32 = 3;
 
 /// Stands in for any state machine in requests that carry none of its values.
 #[derive(Serialize, Deserialize)]

@@ -244,7 +244,7 @@ fn invalid_starts_are_rejected_with_a_reason() {
 
     let free = "127.0.0.1:0";
     let empty = dir.path().join("empty");
-    assert_rejected(serve(&empty, "0.0.0.0:0", &["--new"]), "can be reached from other hosts");
+    assert_rejected(serve(&empty, "0.0.0.0:0", &["--new"]), "other hosts can reach");
     let taken = TcpListener::bind(free).unwrap();
     assert_rejected(
         serve(&empty, &taken.local_addr().unwrap().to_string(), &["--new"]),

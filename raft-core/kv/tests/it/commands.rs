@@ -125,7 +125,7 @@ fn peers_with_a_repeated_id_or_address_are_rejected() {
         let peers = format!("1={first},{others}");
         let start = ["serve", "--id", "1", "--new", "--peers", &peers, "--data"];
         let output = Command::new(KV).args(start).arg(dir.path().join("data")).output().unwrap();
-        check(result_of(&output), 2, &["2=127.0.0.1:", "of another node"]);
+        check(result_of(&output), 2, &["--peers lists", "twice"]);
     }
 }
 

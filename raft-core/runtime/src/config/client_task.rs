@@ -7,6 +7,8 @@ use std::{
     time::Duration,
 };
 
+use clap::{ArgMatches, parser::ValueSource};
+
 use super::{ClientConfig, Config, check::DEFAULT_ADDRESS, parse_duration_or_seconds, tasks::Task};
 use crate::{AdminCommand, Error, Result};
 
@@ -18,10 +20,14 @@ pub(crate) enum ClientCommand {
     Admin(AdminCommand),
     /// List the named groups with their members
     Groups,
+    /// Create a named group unless it exists, and make its hosts open it
+    CreateGroup { name: String },
     /// Delete a named group with all its data
     DeleteGroup { name: String },
     /// Move all replicas of named groups away from a host
     Drain { host: u64 },
+    /// Make these hosts lead the named groups; without any, spread the leaders over all hosts
+    Prefer { hosts: Vec<u64> },
     #[command(skip)]
     Backup(PathBuf),
 }
@@ -35,7 +41,7 @@ pub(super) struct ClientFlags {
     #[arg(long, global = true, value_name = "TIME", help_heading = HEADING,
           value_parser = parse_duration_or_seconds)]
     timeout: Option<Duration>,
-    /// Print the status, the members or the groups as JSON
+    /// Print the result as JSON, if the command can
     #[arg(long, global = true, help_heading = HEADING)]
     json: bool,
     /// Address this named group
@@ -47,31 +53,39 @@ pub(crate) struct ClientTask {
     pub(crate) command: ClientCommand,
     pub(crate) group: Option<String>,
     pub(crate) prints_json: bool,
-    pub(crate) timeout: Option<Duration>,
-    servers: Vec<String>,
 }
 
 impl ClientFlags {
-    /// Completes `command`, or a backup that names servers. Rejects the flags that would have no effect.
-    pub(super) fn apply(self, command: Option<ClientCommand>, config: &mut Config) -> Result<()> {
+    /// Completes `command`, or a backup of a running cluster. Rejects the flags that would have no effect.
+    pub(super) fn apply(
+        self,
+        command: Option<ClientCommand>,
+        matches: &ArgMatches,
+        config: &mut Config,
+    ) -> Result<()> {
         let Self { servers, timeout, json, group } = self;
+        // A variable is meant for all commands, so only the command line shows the purpose of this one.
+        let is_given = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
         let command = match &config.task {
-            Some(Task::Backup { file, .. }) if !servers.is_empty() && config.data.is_none() => {
+            Some(Task::Backup { file, .. }) if !servers.is_empty() && !is_given("data") => {
                 Some(ClientCommand::Backup(file.clone()))
             }
             _ => command,
         };
 
+        config.servers = servers;
+        let settings = &mut config.common.settings;
+        settings.call_timeout = timeout.unwrap_or(settings.call_timeout);
         if let Some(command) = command {
-            config.client_task =
-                Some(ClientTask { command, group, prints_json: json, servers, timeout });
+            config.client_task = Some(ClientTask { command, group, prints_json: json });
             return Ok(());
+        } else if config.task.is_none() && matches.subcommand_name().is_some() {
+            return Ok(()); // The program's own subcommand may use any of these flags.
         }
 
         let takes_group = !matches!(config.task, None | Some(Task::Restore(_)));
         let unused = [
-            ("--servers", !servers.is_empty()),
-            ("--timeout", timeout.is_some()),
+            ("--servers", is_given("servers")),
             ("--json", json),
             ("--group", group.is_some() && !takes_group),
         ];
@@ -85,24 +99,23 @@ impl ClientFlags {
     }
 }
 
-impl ClientTask {
-    /// Returns the configuration of a client for the cluster of the server `config`.
-    pub(crate) fn client(&self, config: &Config) -> ClientConfig {
+impl Config {
+    /// Returns the configuration of a client of this server's cluster, for example for a subcommand of your
+    /// own. Its addresses are those of `--servers`, or else all that this configuration has.
+    pub fn client(&self) -> ClientConfig {
         let mut servers = self.servers.clone();
         if servers.is_empty() {
-            let own = config.advertise.iter().chain(&config.listen);
-            let peers = config.peers.iter().map(|(_, address)| address);
-            servers.extend(own.chain(peers).chain(&config.join).cloned());
-            servers.retain(|address| config.common.transport.check_address(address).is_ok());
+            let own = self.advertise.iter().chain(&self.listen);
+            let peers = self.peers.iter().map(|(_, address)| address);
+            servers.extend(own.chain(peers).chain(&self.join).cloned());
+            servers.retain(|address| self.common.transport.check_address(address).is_ok());
         }
         if servers.is_empty() {
             servers.push(DEFAULT_ADDRESS.into());
         }
 
-        // The command blocks its thread, which may be the only one of the application's executor.
-        let mut client = ClientConfig { executor: None, ..config.common.clone() };
+        let mut client = self.common.clone();
         client.settings.seeds = servers;
-        client.settings.call_timeout = self.timeout.unwrap_or(client.settings.call_timeout);
         client
     }
 }

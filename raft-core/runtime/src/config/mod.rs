@@ -3,6 +3,7 @@
 mod check;
 mod client;
 mod client_task;
+mod command_line;
 mod duration;
 mod flags;
 mod group_tasks;
@@ -44,8 +45,8 @@ use crate::{
 ///     .election_timeout(Duration::from_secs(1));
 /// ```
 ///
-/// `Config` implements [`clap::Args`], so `#[command(flatten)]` adds its flags to the command line
-/// of your own program.
+/// A program with flags of its own calls [`Config::from_args_with`]. `Config` also implements
+/// [`clap::Args`], so `#[command(flatten)]` adds only the basic flags of a server to another parser.
 #[must_use]
 pub struct Config {
     id: Option<NodeId>,
@@ -75,7 +76,11 @@ pub struct Config {
     /// The subcommand that runs instead of a server.
     pub(crate) task: Option<tasks::Task>,
     pub(crate) client_task: Option<ClientTask>,
-    group_machines: Option<Box<group_tasks::Machines>>,
+    /// The addresses from `--servers`.
+    servers: Vec<String>,
+    #[cfg(feature = "tls")]
+    certificates: Option<crate::transport::Tls>,
+    group_machines: Option<Arc<group_tasks::Machines>>,
 }
 
 impl Default for Config {
@@ -111,6 +116,9 @@ impl Default for Config {
             machine_threads: None,
             task: None,
             client_task: None,
+            servers: Vec::new(),
+            #[cfg(feature = "tls")]
+            certificates: None,
             group_machines: None,
         }
     }

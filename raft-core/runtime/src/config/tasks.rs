@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::Config;
-use crate::{Backup, Error, GroupMachine, Maintenance, Result};
+use crate::{Backup, Error, Maintenance, Result, group_machine::AnyMachine};
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Task {
@@ -63,6 +63,22 @@ pub struct RecoverArgs {
 }
 
 impl Task {
+    /// Returns whether the subcommand needs no connection. A recovery asks the former members.
+    pub(super) const fn is_offline(&self) -> bool {
+        !matches!(self, Self::Recover { .. })
+    }
+
+    /// Returns the function that prints the result. If that fails after a change, the error must not claim
+    /// that the subcommand had no effect.
+    pub(super) fn printer(&self) -> fn(&str) -> Result<()> {
+        match self {
+            Self::Restore(_) | Self::Recover { args: RecoverArgs { dry_run: false, .. }, .. } => {
+                |result| print(result).map_err(Error::into_unknown)
+            }
+            _ => print,
+        }
+    }
+
     /// Returns the settings for this subcommand, and completes the id in `config`.
     pub(super) fn prepare(&self, config: &mut Config) -> Maintenance {
         config.server.id = config.id.unwrap_or(config.server.id);
@@ -85,22 +101,23 @@ impl Task {
     }
 
     /// Carries out the subcommand, and prints its result.
-    pub(crate) fn run(self, mut config: Config, machine: GroupMachine) -> Result<()> {
+    pub(crate) fn run(self, mut config: Config, machine: Box<dyn AnyMachine>) -> Result<()> {
         let maintenance = self.prepare(&mut config);
         let dir = config.directory();
+        let print = self.printer();
 
         let result = match self {
             Self::Backup { file, .. } => {
-                describe_backup(&file, maintenance.backup_with(&dir, &file, |_| Ok(machine))?)
+                describe_backup(&file, maintenance.write_file(&dir, &file, |_| Ok(machine))?)
             }
             Self::Verify { file, .. } => {
                 let import =
                     if machine.is_on_disk() { "; only a restore tests the import" } else { "" };
-                let backup = maintenance.verify_with_any(&file, machine)?;
+                let backup = maintenance.verify_and_load(&file, machine)?;
                 format!("{} is intact: {backup}{import}", file.display())
             }
             Self::Restore(RestoreArgs { file, .. }) => {
-                maintenance.verify_with_any(&file, machine)?;
+                maintenance.verify_and_load(&file, machine)?;
                 maintenance.restore(file, dir)?.to_string()
             }
             Self::Recover { args, .. } if args.dry_run => {
@@ -118,7 +135,7 @@ pub(super) fn describe_backup(file: &Path, backup: Backup) -> String {
     format!("{}: {backup}; later writes may be missing", file.display())
 }
 
-pub(super) fn print(result: &str) -> Result<()> {
+fn print(result: &str) -> Result<()> {
     let printed = writeln!(std::io::stdout(), "{result}");
     printed.map_err(|error| Error::io("write to standard output", error))
 }

@@ -64,8 +64,8 @@ fn parse_digest(text: &str) -> Result<u64, ParseIntError> {
 
 /// Carries out an operator's commands, and prints their results to standard output.
 ///
-/// [`Config::from_args`](crate::Config::from_args) already offers them. A program with its own command line
-/// adds [`AdminCommand`] to its subcommands with `#[command(flatten)]`, and passes it to [`Console::run`].
+/// [`Config::from_args`](crate::Config::from_args) and [`Config::from_args_with`](crate::Config::from_args_with)
+/// already offer them. With the `Admin` of a [`Runtime`](crate::Runtime), the commands cover all its groups.
 #[derive(Debug)]
 #[must_use]
 pub struct Console {
@@ -129,8 +129,14 @@ impl Console {
             AdminCommand::Members => self.list_members(),
             AdminCommand::Compare => self.compare(),
             AdminCommand::Member { what, id } => self.change_member(what, NodeId(id)),
-            AdminCommand::Transfer { to } => self.transfer(to.map(NodeId)),
-            AdminCommand::RaiseVersion => self.raise_version(),
+            AdminCommand::Transfer { to } => match &self.admin.hosts {
+                Some(hosts) => self.transfer_all(hosts, to.map(NodeId)),
+                None => self.transfer(to.map(NodeId)),
+            },
+            AdminCommand::RaiseVersion => match &self.admin.hosts {
+                Some(hosts) => self.raise_all_versions(hosts),
+                None => self.raise_version(),
+            },
             AdminCommand::Skip { index, digest } => self.skip(LogIndex(index), digest),
         }
     }

@@ -8,7 +8,7 @@ use std::{
 use miniserde::Serialize;
 use raft_core::{NodeId, Role};
 
-use super::{Console, print, print_json};
+use super::{Console, groups::GroupsSummary, print, print_json};
 use crate::{Error, NodeStatus, Result, ServerStatus, request::status::Probed};
 
 /// How long the command waits for a server, unless the timeout of requests is shorter or much longer.
@@ -77,6 +77,8 @@ struct StatusJson {
     leader: Option<u64>,
     servers: Vec<ServerJson>,
     other_addresses: Vec<OtherAddress>,
+    /// `None` unless the servers are hosts of named groups, and their catalogue responds.
+    groups: Option<GroupsSummary>,
 }
 
 #[derive(Serialize)]
@@ -160,7 +162,8 @@ fn reason(error: &Error) -> String {
 
 impl Console {
     /// Prints a line for each member, each other server, and each other address that was given. Returns
-    /// whether there is a leader. The legend goes to standard error, so that scripts see only these lines.
+    /// whether there is a leader, and each named group has a quorum. The legend goes to standard error, so
+    /// that scripts see only these lines.
     pub(super) fn status(&self) -> Result<bool> {
         let mut survey = self.survey()?;
         // The first address may be that of a new server, and only the others lead to the cluster.
@@ -169,11 +172,19 @@ impl Console {
         }
 
         let Survey { has_leader, rows, others } = survey;
+        let hosts = self.admin.hosts.as_ref().filter(|_| has_leader);
+        let groups =
+            hosts.map(|hosts| hosts.all_groups().wait().map(|all| GroupsSummary::of(&all)));
+        let is_serving = has_leader
+            && groups
+                .as_ref()
+                .is_none_or(|it| it.as_ref().is_ok_and(|it| it.without_quorum.is_empty()));
         if self.prints_json {
             let leader = if has_leader { rows.first().map(|row| row.id.0) } else { None };
             let servers: Vec<_> = rows.iter().map(Row::json).collect();
-            print_json(&StatusJson { leader, servers, other_addresses: others })?;
-            return Ok(has_leader);
+            let groups = groups.and_then(Result::ok);
+            print_json(&StatusJson { leader, servers, other_addresses: others, groups })?;
+            return Ok(is_serving);
         }
 
         let first_other = rows.iter().position(|row| row.is_member == Some(false));
@@ -191,8 +202,14 @@ impl Console {
             print(&format!("{address}  {summary}"))?;
         }
 
+        match groups {
+            Some(Ok(groups)) => groups.print()?,
+            Some(Err(error)) => print(&format!("groups: unknown, because {}", reason(&error)))?,
+            None => {}
+        }
+
         let _only_a_hint = io::stderr().write_all(LEGEND.as_bytes());
-        Ok(has_leader)
+        Ok(is_serving)
     }
 
     fn survey(&self) -> Result<Survey> {

@@ -30,14 +30,6 @@ use raft_core::{Instant, Node, NodeId, rsm::Format};
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
-use self::{
-    catalogue::CatalogueStart,
-    client::Client,
-    host::Host,
-    join::Join,
-    loopback::Loopback,
-    network::{Failure, Incoming, Network, Owner},
-};
 #[cfg(feature = "io")]
 pub(crate) use self::{
     catalogue::SharedCatalogue,
@@ -48,13 +40,22 @@ pub(crate) use self::{
     network::typed::commands_of,
     settings::{cluster_of_hosts, group_of},
 };
+use self::{
+    catalogue::VersionRaise,
+    client::Client,
+    host::Host,
+    join::Join,
+    loopback::Loopback,
+    network::{Failure, Incoming, Network, Owner},
+};
 pub(crate) use self::{client::NewChannel, host::NewReplica, runtime::RuntimeRequest};
 pub use self::{
     defence::Defence,
     event::{Action, Completion, ConnectionId, Event, Level, Queue, Work},
+    host::UnopenedMachine,
     metrics::{Metric, MetricKind, Sample},
     network::frame::handshake,
-    settings::{Entropy, GroupObservers, Observer, ServerSettings, Settings},
+    settings::{Entropy, GroupMachines, GroupObservers, Observer, ServerSettings, Settings},
 };
 #[cfg(feature = "io")]
 pub use crate::request::virtual_time::VirtualTime;
@@ -84,7 +85,7 @@ pub struct Engine {
     client: Client,
     join: Option<Join>,
     /// `None` unless this is a host of named groups.
-    catalogue_start: Option<CatalogueStart>,
+    version_raise: Option<VersionRaise>,
     requests: Arc<Mailbox<EngineRequest>>,
     /// The requests of a `Runtime`, if the engine has one.
     runtime: Option<Arc<Mailbox<RuntimeRequest>>>,
@@ -172,7 +173,7 @@ impl Engine {
             host: None,
             client: Client::new(settings, &link, loopback, random),
             join: None,
-            catalogue_start: None,
+            version_raise: None,
             requests,
             runtime: None,
             doorbell,
@@ -463,8 +464,8 @@ impl Engine {
             host.note(Defence::JoinDelayed);
             host.log(Level::Warn, problem);
         }
-        if let Some(start) = &mut self.catalogue_start {
-            start.poll(host.lacks_catalogue(), || Waker::from(Arc::clone(&self.doorbell)));
+        if let Some(raise) = &mut self.version_raise {
+            raise.poll(host.needed_version(), || Waker::from(Arc::clone(&self.doorbell)));
         }
     }
 }

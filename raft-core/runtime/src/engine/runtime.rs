@@ -9,7 +9,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::{
     Engine, Entropy, ServerSettings, Settings,
-    catalogue::{CatalogueStart, SharedCatalogue},
+    catalogue::{SharedCatalogue, VersionRaise},
     client::NewChannel,
     host::{NamedGroups, NewReplica},
 };
@@ -60,7 +60,7 @@ impl Engine {
 
         let settings = with_groups(settings);
         let (mut engine, hosts) = Self::new_server(settings, server, storage, catalogue, entropy)?;
-        engine.catalogue_start = Some(CatalogueStart::new(hosts.port.detached()));
+        engine.version_raise = Some(VersionRaise::new(hosts.port.detached()));
         if let Some(host) = &mut engine.host {
             host.run_groups(groups);
         }

@@ -118,7 +118,13 @@ pub struct ServerSettings {
     pub observer: Option<Box<dyn Observer>>,
     /// Receive every step of the replicas of named groups.
     pub group_observers: Option<GroupObservers>,
+    /// The state machines with which a host opens the groups of `Runtime::create_group`.
+    pub group_machines: Option<GroupMachines>,
 }
+
+/// Creates the state machine for the replica of the named group on the given host.
+pub type GroupMachines =
+    std::sync::Arc<dyn Fn(&str, NodeId) -> crate::Result<super::UnopenedMachine> + Send + Sync>;
 
 /// Creates the observer for a replica of the named group, each time that one starts.
 pub type GroupObservers = std::sync::Arc<dyn Fn(&str) -> Box<dyn Observer> + Send + Sync>;
@@ -165,6 +171,7 @@ impl ServerSettings {
             metrics_prefix: "raft".into(),
             observer: None,
             group_observers: None,
+            group_machines: None,
         }
     }
 

@@ -36,7 +36,7 @@ pub struct Admin {
     /// The application version of this process's code.
     pub(crate) version: u32,
     /// The access to the named groups, if the members are their hosts.
-    pub(super) hosts: Option<Runtime>,
+    pub(crate) hosts: Option<Runtime>,
 }
 
 impl Admin {
@@ -218,10 +218,7 @@ impl Admin {
     }
 
     pub(super) async fn ask_members(&self, timeout: Timeout) -> Result<Vec<NodeId>> {
-        match self.port.ask(timeout, Request::Members).await? {
-            Answer::Members(members) => Ok(members),
-            _ => Err(Error::unexpected_reply()),
-        }
+        self.port.members(timeout).await
     }
 
     pub(super) async fn leader(&self, timeout: Timeout) -> Result<NodeId> {

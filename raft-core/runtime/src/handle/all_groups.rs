@@ -1,6 +1,6 @@
-//! Operations that visit every group of a cluster: backups, raises of the version, and draining a host.
+//! Operations that visit every group of a cluster, such as backups, comparisons and draining a host.
 
-use std::{collections::BTreeMap, io::Write};
+use std::{collections::BTreeMap, future::poll_fn, io::Write, task::Poll};
 
 use raft_core::{Instant, LogIndex, NodeId};
 
@@ -14,6 +14,9 @@ use crate::{
 
 /// The most times that a drain starts over in one group, because other operators keep changing it.
 const MOVE_ATTEMPTS_MAX: usize = 16;
+
+/// The most groups that [`Runtime::in_each_group`] visits at the same time.
+const VISITS_MAX: usize = 32;
 
 /// Names the group in the error of a call that concerns many.
 fn in_group(name: &str, error: &Error) -> Error {
@@ -47,8 +50,8 @@ impl Runtime {
 
     /// Moves all replicas and leaderships of `host` to other hosts, after which it can be removed.
     ///
-    /// Each group gets a new member in the same role, on the running host with the fewest replicas. The
-    /// application there must open the group, which it learns from [`Runtime::wanted_groups`]. A group
+    /// Each group gets a new member in the same role, on the running host with the fewest replicas. That
+    /// host must open the group, by itself or through [`Runtime::wanted_groups`]. A group
     /// that already has a member on every other running host only loses `host`. The call is declined if
     /// each remaining host has a replica that is not a member, such as one that was removed and not deleted.
     ///
@@ -67,6 +70,40 @@ impl Runtime {
             }
             Ok(())
         })
+    }
+
+    /// Calls `visit` for each live group, and returns the results with the groups, in the order of their names.
+    pub(crate) async fn in_each_group<T, F: Future<Output = T>>(
+        &self,
+        timeout: Timeout,
+        visit: impl Fn(&GroupInfo, Admin) -> F,
+    ) -> Result<Vec<(GroupInfo, T)>> {
+        let mut waiting = self.live_groups(timeout).await?.into_iter();
+        let mut visits = Vec::new();
+        let mut results = Vec::new();
+
+        loop {
+            while visits.len() < VISITS_MAX
+                && let Some(group) = waiting.next()
+            {
+                visits.push((Box::pin(visit(&group, self.admin_of(&group.name)?)), group));
+            }
+            if visits.is_empty() {
+                results.sort_by(|(a, _): &(GroupInfo, T), (b, _)| a.name.cmp(&b.name));
+                return Ok(results);
+            }
+
+            let (at, result) = poll_fn(|context| {
+                for (at, (visit, _)) in visits.iter_mut().enumerate() {
+                    if let Poll::Ready(result) = visit.as_mut().poll(context) {
+                        return Poll::Ready((at, result));
+                    }
+                }
+                Poll::Pending
+            })
+            .await;
+            results.push((visits.swap_remove(at).1, result));
+        }
     }
 
     fn admin_of(&self, name: &str) -> Result<Admin> {
@@ -140,7 +177,7 @@ impl Runtime {
             let is_taken = involves(group, to) && !group.moves.contains(&(from, to));
             has_joined(group, to)
                 || is_taken
-                || !group.is_member(from)
+                || !has_seat(group, from)
                 || group.phase != GroupPhase::Live
         };
 
@@ -162,7 +199,7 @@ impl Runtime {
         let generation = LogIndex(group.generation);
         let evict = CatalogueCommand::Evict { name: group.name.clone(), generation, host: from };
         let is_gone = |group: &GroupInfo| {
-            !group.is_member(from)
+            !has_seat(group, from)
                 && (!group.hosts.contains(&from) || group.unavailable.contains(&from))
         };
         let problem = format!("{from} has not deleted its replica");
@@ -198,22 +235,26 @@ impl Runtime {
     }
 }
 
+fn has_seat(group: &GroupInfo, host: NodeId) -> bool {
+    group.is_member(host) || group.awaits(host)
+}
+
 fn involves(group: &GroupInfo, host: NodeId) -> bool {
-    group.is_member(host) || group.hosts.contains(&host)
+    has_seat(group, host) || group.hosts.contains(&host)
 }
 
 fn has_joined(group: &GroupInfo, host: NodeId) -> bool {
     group.is_member(host) && !group.joining.contains(&host)
 }
 
-/// Returns the running host that is to take the place of `from`, unless `from` is not a member or
+/// Returns the running host that is to take the place of `from`, unless `from` has no seat or
 /// all hosts are members already.
 fn choose_successor(
     group: &GroupInfo,
     from: NodeId,
     loads: &BTreeMap<NodeId, usize>,
 ) -> Result<Option<NodeId>> {
-    if !group.is_member(from) {
+    if !has_seat(group, from) {
         return Ok(None);
     }
 

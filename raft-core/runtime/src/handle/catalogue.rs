@@ -1,27 +1,21 @@
 //! The requests of an operator about all groups of a cluster.
 
-use raft_core::{
-    ConfigAction, ConfigChange, Instant, LogIndex, NodeId, ReadLevel, ReadRequest,
-    client::{Answer, Request},
-};
+use raft_core::{ConfigAction, ConfigChange, Instant, LogIndex, NodeId};
 
 use super::{Admin, Runtime};
 use crate::{
-    Call, Error, GroupInfo, GroupPhase, Result,
+    Call, Error, GroupConfig, GroupInfo, GroupPhase, Result,
     request::{
         call::Timeout,
-        command::{CatalogueCommand, Command, CommandReply},
+        command::{CatalogueCommand, CommandReply},
         group::check_name,
-        messages::{Operation, OperationReply},
         retries::Attempt,
     },
 };
 
 fn no_catalogue() -> Error {
     Error::Declined(
-        "the hosts run 0.2.0 and have no catalogue of groups yet; upgrade one of them, or call \
-         `Runtime::admin().raise_version()`"
-            .into(),
+        "the hosts run 0.2.0 and have no catalogue of groups yet; upgrade one of them".into(),
     )
 }
 
@@ -31,7 +25,68 @@ fn is_deleted_where_possible(group: &GroupInfo) -> bool {
         && group.hosts.iter().all(|host| group.unavailable.contains(host))
 }
 
+/// Converts the error of an order that the leader may have proposed.
+fn after_order(error: Error) -> Error {
+    match error {
+        Error::TimedOut(reason) => Error::Unknown(reason),
+        Error::Declined(_) => error,
+        error => error.into_unknown(),
+    }
+}
+
 impl Runtime {
+    /// Creates a group unless it exists, and returns its description. This works on a client too, and needs
+    /// only a quorum of the hosts. Use the group through [`Runtime::handle`].
+    ///
+    /// The group gets three voters, or fewer if the cluster has fewer hosts. They are running hosts as far
+    /// as possible, unless you list [the members](GroupConfig::members) yourself. A member that is down
+    /// joins when it returns.
+    ///
+    /// The hosts open their replicas with `Config::group_machines`, now and after each restart, repair and
+    /// drain. From this call on, they also do so for a group that [`Runtime::group`] has created. A voter
+    /// that has deleted its replica opens a new one.
+    ///
+    /// After an unknown outcome, the creation may go on. Repeat the call, or delete the group.
+    pub fn create_group(&self, group: impl Into<GroupConfig>) -> Call<GroupInfo> {
+        let group = group.into();
+        self.admin().call(|admin, deadline| async move {
+            group.check_order()?;
+            let GroupConfig { name, members, idles, .. } = group;
+            let create = CatalogueCommand::Create { name, members, idles };
+
+            let index = admin.port.read_index(deadline).await?;
+            let reply = admin.port.ask_catalogue_after(index, create, deadline).await;
+            match reply.map_err(after_order)? {
+                CommandReply::Groups(mut groups, _) => {
+                    groups.pop().ok_or_else(Error::unexpected_reply)
+                }
+                _ => Err(Error::unexpected_reply()),
+            }
+        })
+    }
+
+    /// Makes `hosts` lead all groups in which one of them is a voter, in about equal shares. With an empty
+    /// list, all hosts share the leaderships, which is the default.
+    ///
+    /// The call completes when the cluster has stored the list, and the leaderships then move. A host also
+    /// takes its share back after a restart. After any other loss of it, repeat this call.
+    pub fn prefer_hosts(&self, hosts: impl IntoIterator<Item = impl Into<NodeId>>) -> Call<()> {
+        let hosts = hosts.into_iter().map(Into::into).collect();
+        self.admin().call(|admin, deadline| async move {
+            let after = admin.port.read_index(deadline).await?;
+            let prefer = CatalogueCommand::Prefer { hosts, after };
+            match admin
+                .port
+                .ask_catalogue_after(after, prefer, deadline)
+                .await
+                .map_err(after_order)?
+            {
+                CommandReply::Begun => Ok(()),
+                _ => Err(Error::unexpected_reply()),
+            }
+        })
+    }
+
     /// Lists all groups of the cluster by name, with their members and the replicas that are
     /// unavailable. This works on a client too, and needs a quorum of the hosts.
     pub fn all_groups(&self) -> Call<Vec<GroupInfo>> {
@@ -70,7 +125,7 @@ impl Admin {
         let mut groups = Vec::new();
         let mut after = None;
         loop {
-            match self.ask_catalogue(CatalogueCommand::List(after), deadline).await? {
+            match self.port.ask_catalogue(CatalogueCommand::List(after), deadline).await? {
                 CommandReply::Groups(page, next) => {
                     groups.extend(page);
                     after = next;
@@ -131,7 +186,7 @@ impl Admin {
         for host in removed {
             // The catalogue learns of a change of a group's members shortly after its commit.
             let retry_until = self.port.end_of_grace(deadline).await?;
-            let check = || self.ask_catalogue(CatalogueCommand::CheckRemoval(host), deadline);
+            let check = || self.port.ask_catalogue(CatalogueCommand::CheckRemoval(host), deadline);
             while let Err(error) = check().await {
                 if !matches!(error, Error::Declined(_)) || !self.port.pause(retry_until).await? {
                     return Err(error);
@@ -146,63 +201,10 @@ impl Admin {
         command: CatalogueCommand,
         deadline: Instant,
     ) -> Result<Option<GroupInfo>> {
-        match self.ask_catalogue(command, deadline).await? {
+        match self.port.ask_catalogue(command, deadline).await? {
             CommandReply::Groups(mut groups, _) => Ok(groups.pop()),
             CommandReply::NoCatalogue => Err(no_catalogue()),
             _ => Err(Error::unexpected_reply()),
-        }
-    }
-
-    /// Sends `command` to the leader of the hosts, and follows changes of the leader.
-    async fn ask_catalogue(
-        &self,
-        command: CatalogueCommand,
-        deadline: Instant,
-    ) -> Result<CommandReply> {
-        let index = self.read_index(deadline).await?;
-        let attempt = || async {
-            let leader = self.leader(Timeout::At(deadline)).await?;
-            match self.ask_catalogue_at(leader, index, command.clone(), deadline).await {
-                Ok(CommandReply::NotYet(reason))
-                | Err(
-                    Error::Unreachable(reason) | Error::TimedOut(reason) | Error::Unknown(reason),
-                ) => Ok(Attempt::Blocked(Error::TimedOut(reason))),
-                result => result.map(Attempt::Done),
-            }
-        };
-
-        self.port.retry(deadline, attempt).await
-    }
-
-    /// Returns an index that covers every change of the catalogue that has completed before the call.
-    async fn read_index(&self, deadline: Instant) -> Result<LogIndex> {
-        let level = ReadLevel::Linearizable;
-        let read = ReadRequest { level, min_index: LogIndex::ZERO, deadline: None };
-
-        match self.port.ask(Timeout::At(deadline), Request::Read(read, ())).await? {
-            Answer::Read { index, .. } => Ok(index),
-            _ => Err(Error::unexpected_reply()),
-        }
-    }
-
-    /// Sends `command` to `leader` if that has applied `index`. A deposed leader may not know yet that
-    /// its catalogue is outdated.
-    async fn ask_catalogue_at(
-        &self,
-        leader: NodeId,
-        index: LogIndex,
-        command: CatalogueCommand,
-        deadline: Instant,
-    ) -> Result<CommandReply> {
-        let timeout = Timeout::At(deadline);
-        if self.status_of(leader, timeout).await?.applied.is_none_or(|applied| applied < index) {
-            return Ok(CommandReply::NotYet(format!("the catalogue of {leader} is outdated")));
-        }
-
-        let operation = Operation::Command(Command::Catalogue(command));
-        match self.port.operate(timeout, leader, operation).await? {
-            OperationReply::Command(reply) => Ok(reply),
-            OperationReply::Core(_) => Err(Error::unexpected_reply()),
         }
     }
 }

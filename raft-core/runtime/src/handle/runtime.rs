@@ -27,10 +27,12 @@ use crate::{
 /// sends no messages. `docs/build/groups.md` has the details.
 ///
 /// ```
-/// use raft_runtime::{Config, Plain, Runtime, machines::{Counter, CounterCommand}};
+/// use raft_runtime::{Config, GroupMachine, Plain, Runtime, machines::{Counter, CounterCommand}};
 ///
-/// let host = Runtime::start(Config::new().listen("127.0.0.1:0").in_memory())?;
-/// let visits = host.group_with_format("visits", Plain(Counter::default()))?;
+/// let config = Config::new().listen("127.0.0.1:0").in_memory();
+/// let host = Runtime::start(config.group_machines(|_, _| Ok(GroupMachine::new(Plain(Counter::default())))))?;
+/// host.create_group("visits").wait()?;
+/// let visits = host.handle::<Counter>("visits")?;
 /// assert_eq!(visits.write(CounterCommand::Add(2)).wait()?, 2);
 ///
 /// let client = Runtime::connect(host.address())?;
@@ -117,8 +119,11 @@ impl Runtime {
     }
 
     /// Returns a handle for the group `name` without opening a replica, like `connect` does for a
-    /// single group. Calls time out if no host has such a group. `M` must be the group's state
-    /// machine type. This method does not check that, but calls fail if the types are known to conflict.
+    /// single group. `M` must be the group's state machine type. This method does not check that, but
+    /// calls fail if the types are known to conflict.
+    ///
+    /// While the group does not exist and no running host has opened it, calls fail with
+    /// [`Error::NoSuchGroup`], provided that the hosts have a quorum. The handle stays valid.
     ///
     /// # Errors
     /// Returns an error if the name is invalid, or if this host or client has stopped.
@@ -139,7 +144,8 @@ impl Runtime {
     /// Waits until the cluster needs this host to open groups, and returns their names. These are the
     /// replicas that the host has lost, that [`Runtime::drain`] moves here, that it has stopped while it
     /// was removed from the cluster, and that it has closed for a deletion although the group is being
-    /// created again with this host.
+    /// created again with this host. A host with `Config::group_machines` opens the groups of
+    /// [`Runtime::create_group`] by itself, and any other host gets their names here.
     ///
     /// Call this in a loop, and open each group. A name is returned until it has been opened once. The
     /// call has no timeout unless you set one.

@@ -5,12 +5,12 @@ use std::{collections::BTreeMap, io::Write, path::Path};
 use raft_core::{GroupId, Inspection, NodeId};
 
 use super::{
-    GroupMachine, Maintenance, check_outside, distinct,
+    Maintenance, check_outside, distinct,
     file::{BackupFile, Source},
     hosts::{check_one_cluster, read_catalogue},
 };
 use crate::{
-    Backup, Error, Result,
+    Backup, Error, GroupMachine, Result,
     engine::{SharedCatalogue, name_of_group},
     store::{self, ARCHIVE_END, ARCHIVE_MAGIC, BackupData, Part, Stopped, archive_label},
 };
@@ -63,7 +63,7 @@ impl Maintenance {
         let cannot_write = |error| BackupFile::cannot_write(path, error);
         out.file.write_all(ARCHIVE_MAGIC).map_err(cannot_write)?;
         for (id, Best { name, host, disk }) in &replicas {
-            let GroupMachine(machine) = machine(name, disk.node)?;
+            let machine = machine(name, disk.node)?.for_maintenance();
             hosts[*host].select(*id)?;
             out.file.write_all(&archive_label(name)).map_err(cannot_write)?;
             super::write_replica(machine, &mut hosts[*host], &mut out)?;
@@ -116,14 +116,14 @@ impl Maintenance {
                 if missing.is_some_and(|wanted| wanted == name) {
                     missing = None;
                 }
-                machine(name)?.0.try_load(data)
+                machine(name)?.for_maintenance().try_load(data)
             })?;
             if let Some(name) = missing {
                 let reason = format!("{} has no group `{name}`; check the name", path.display());
                 return Err(Error::Config(reason));
             }
         } else if let Some(name) = &self.group {
-            machine(name)?.0.try_load(BackupData::open(path)?)?;
+            machine(name)?.for_maintenance().try_load(BackupData::open(path)?)?;
         } else {
             return Err(Error::Config(format!(
                 "{} is the backup of a single group; verify it with --group, and restore it with \

@@ -1,10 +1,8 @@
 //! Backups, restores and disaster recovery on the files of stopped servers.
 
-mod capture;
 mod file;
 mod groups;
 mod hosts;
-mod machine;
 mod recover;
 mod recover_groups;
 mod report;
@@ -19,8 +17,6 @@ use std::{
 use bytes::Bytes;
 use file::{BackupFile, Source};
 pub use groups::GroupsBackup;
-use machine::AnyMachine;
-pub use machine::GroupMachine;
 use raft_core::{NodeId, SnapshotMeta, chunk::SnapshotDigest, rsm::Format};
 use recover::Plan;
 pub use report::{GroupsRecovery, Recovery, Restored, Survivor};
@@ -30,6 +26,7 @@ use running::OldCluster;
 use crate::{
     Backup, Error, Result,
     engine::{cluster_of_hosts, group_of},
+    group_machine::AnyMachine,
     stack::with_large_stack,
     store::{self, BACKUP_MAGIC, BackupData, Fs, OpenStore, OsFs, Part, Stopped, StoreError},
     transport::Transport,
@@ -133,12 +130,11 @@ impl Maintenance {
         self.verify_and_load(backup.as_ref(), Box::new(machine))
     }
 
-    /// Does the same as [`Maintenance::verify_with`] for a state machine of any type.
-    pub(crate) fn verify_with_any(&self, path: &Path, machine: GroupMachine) -> Result<Backup> {
-        self.verify_and_load(path, machine.0)
-    }
-
-    fn verify_and_load(&self, path: &Path, machine: Box<dyn AnyMachine + '_>) -> Result<Backup> {
+    pub(crate) fn verify_and_load(
+        &self,
+        path: &Path,
+        machine: Box<dyn AnyMachine + '_>,
+    ) -> Result<Backup> {
         let backup = self.verify(path)?;
         machine.try_load(BackupData::open(path)?)?;
         Ok(backup)
@@ -183,17 +179,7 @@ impl Maintenance {
         self.write_file(dir.as_ref(), backup.as_ref(), for_any_node(Box::new(machine)))
     }
 
-    /// Does the same as [`Maintenance::backup`] with the state machine for the node in `dir`.
-    pub(crate) fn backup_with(
-        &self,
-        dir: &Path,
-        backup: &Path,
-        machine: impl FnOnce(NodeId) -> Result<GroupMachine>,
-    ) -> Result<Backup> {
-        self.write_file(dir, backup, |node| Ok(machine(node)?.0))
-    }
-
-    fn write_file<'m>(
+    pub(crate) fn write_file<'m>(
         &self,
         dir: &Path,
         path: &Path,
@@ -263,9 +249,9 @@ impl Maintenance {
     pub(crate) fn recover_with(
         &self,
         dirs: &[impl AsRef<Path>],
-        machine: impl FnOnce(NodeId) -> Result<GroupMachine>,
+        machine: impl FnOnce(NodeId) -> Result<Box<dyn AnyMachine>>,
     ) -> Result<Recovery> {
-        self.run_recovery(distinct(dirs)?, |source| Ok(machine(source)?.0))
+        self.run_recovery(distinct(dirs)?, machine)
     }
 
     fn run_recovery<'m>(

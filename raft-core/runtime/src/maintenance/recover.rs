@@ -14,10 +14,11 @@ use raft_core::{
     SnapshotMeta, StageId, driver::SnapshotFile,
 };
 
-use super::{Recovery, Survivor, machine::AnyMachine, running::OldCluster};
+use super::{Recovery, Survivor, running::OldCluster};
 use crate::{
     DatabaseError, Error, Result,
     engine::{GroupRecord, Replaced, name_of_group},
+    group_machine::AnyMachine,
     stack::with_large_stack,
     store::{Stopped, StoreError, after_gap, follow_clock},
 };

@@ -11,13 +11,13 @@ use std::{
 use raft_core::{GroupId, NodeId};
 
 use super::{
-    GroupMachine, GroupsRecovery, Maintenance, Recovery, distinct,
+    GroupsRecovery, Maintenance, Recovery, distinct,
     hosts::read_catalogue,
     recover::{Plan, latest_recovery},
     running::OldCluster,
 };
 use crate::{
-    Error, Result,
+    Error, GroupMachine, Result,
     engine::{SharedCatalogue, name_of_group},
     store::{Part, Stopped},
 };
@@ -139,7 +139,9 @@ impl<'a> Pass<'a> {
     ) -> Result<Option<Recovery>> {
         let Some(plan) = Plan::if_needed(replicas, self.gap)? else { return Ok(None) };
         match &mut self.machines {
-            Some(machine) => plan.run(|source| Ok(machine(name, source)?.0)).map(Some),
+            Some(machine) => {
+                plan.run(|source| Ok(machine(name, source)?.for_maintenance())).map(Some)
+            }
             None => Ok(Some(plan.report())),
         }
     }

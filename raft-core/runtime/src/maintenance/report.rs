@@ -78,7 +78,8 @@ impl fmt::Display for Restored {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "restored the data up to entry {}. Restore the same backup for each initial member",
+            "restored the data up to entry {}. Restore the same backup for each initial member, start \
+             them, and run `init` if they wait for it",
             self.backup.index
         )
     }

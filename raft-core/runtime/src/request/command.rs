@@ -25,6 +25,8 @@ pub(crate) enum Command {
     ImplicitOwner,
     /// Asks an initial member to bootstrap the cluster now.
     Init,
+    /// Asks a host whether it has an open replica of this group, which the catalogue may not list yet.
+    HasOpened(String),
 }
 
 /// A request to the leader of the hosts.
@@ -50,6 +52,26 @@ pub(crate) enum CatalogueCommand {
         generation: LogIndex,
         host: NodeId,
     },
+    /// Makes hosts create and open the group, and describes the group once it is live.
+    Create {
+        name: String,
+        members: Option<Vec<NodeId>>,
+        idles: bool,
+    },
+    /// Makes these the preferred hosts, in an entry after the index `after`.
+    Prefer {
+        hosts: Vec<NodeId>,
+        after: LogIndex,
+    },
+    /// Asks whether the catalogue has this group.
+    Find(String),
+}
+
+impl CatalogueCommand {
+    /// Returns whether all hosts must have [`HOSTS_VERSION`](crate::replicated::HOSTS_VERSION).
+    pub(crate) const fn needs_newest_version(&self) -> bool {
+        matches!(self, Self::Create { .. } | Self::Prefer { .. } | Self::Find(_))
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -66,6 +88,10 @@ pub(crate) enum CommandReply {
     NoCatalogue,
     /// The request is to be repeated, possibly at another leader, for the given reason.
     NotYet(String),
+    /// The catalogue has the group, or the host has opened it.
+    Found,
+    /// The catalogue or the host lacks the group. These other hosts may have opened it just now.
+    Absent(Vec<NodeId>),
 }
 
 /// The place where release 0.2.0 reads and writes a server's health. The [`NodeStatus`] of such a server

@@ -16,6 +16,10 @@ pub struct Comparison {
     /// The digest that more than half of the voters have, if there is one. A witness does not count
     /// as a voter here, but a voter that is down does.
     pub majority: Option<u64>,
+    /// For the hosts of a [`Runtime`](crate::Runtime), the name and the comparison of each group. The other
+    /// fields then concern the catalogue. A group whose comparison has failed has the index 0.
+    #[serde(skip)]
+    pub groups: Vec<(String, Self)>,
 }
 
 /// One member in a [`Comparison`].
@@ -55,20 +59,22 @@ pub enum NotCompared {
 }
 
 impl Comparison {
-    /// Returns whether any two replicas have different states.
+    /// Returns whether any two replicas have different states, here or in one of the groups.
     #[must_use]
     pub fn has_difference(&self) -> bool {
         let mut digests = self.replicas.iter().filter_map(|replica| replica.digest.as_ref().ok());
         let first = digests.next();
         digests.any(|digest| Some(digest) != first)
+            || self.groups.iter().any(|(_, group)| group.has_difference())
     }
 
-    /// Returns whether every member except the witnesses was compared.
+    /// Returns whether every member except the witnesses was compared, here and in all groups.
     #[must_use]
     pub fn is_complete(&self) -> bool {
-        self.replicas
-            .iter()
-            .all(|replica| matches!(replica.digest, Ok(_) | Err(NotCompared::Witness)))
+        let is_compared =
+            |replica: &ReplicaDigest| matches!(replica.digest, Ok(_) | Err(NotCompared::Witness));
+        self.replicas.iter().all(is_compared)
+            && self.groups.iter().all(|(_, group)| group.is_complete())
     }
 
     /// Returns the members whose state differs from that of the majority. Without a majority, the
@@ -84,10 +90,13 @@ impl Comparison {
 }
 
 impl fmt::Display for Comparison {
-    /// Writes the conclusion in the first line, and then one line for each member.
+    /// Writes the conclusion in the first line, and then one line for each member. Of the groups, only those
+    /// that differ or are incomplete get lines of their own.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let diverged = self.diverged();
-        let conclusion = if !diverged.is_empty() {
+        let conclusion = if self.groups.iter().any(|(_, group)| group.has_difference()) {
+            "the replicas of a group differ"
+        } else if !diverged.is_empty() {
             "the replicas differ"
         } else if self.has_difference() {
             "the replicas differ, and no state has a majority"
@@ -106,6 +115,17 @@ impl fmt::Display for Comparison {
                 Ok(digest) => write!(f, "\n{id}: {digest:016x}")?,
                 Err(reason) => write!(f, "\n{id}: not compared, because {reason}")?,
             }
+        }
+
+        let mut agreeing = self.groups.len();
+        for (name, group) in &self.groups {
+            if group.has_difference() || !group.is_complete() {
+                agreeing -= 1;
+                write!(f, "\nin the group `{name}`, {group}")?;
+            }
+        }
+        if !self.groups.is_empty() {
+            write!(f, "\nall replicas agree in {agreeing} of {} groups", self.groups.len())?;
         }
         Ok(())
     }

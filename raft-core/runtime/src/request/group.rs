@@ -12,8 +12,9 @@ use crate::{Error, Result, store::BackupSource, util::lock};
 
 /// The maximum length of a group's name, in bytes.
 const NAME_BYTES_MAX: usize = 255;
-/// The maximum number of open replicas on one host.
-const GROUPS_MAX: usize = 65_536;
+/// The maximum number of replicas that an application opens on one host, and of the groups in a cluster at
+/// which `Runtime::create_group` creates no more.
+pub(crate) const GROUPS_MAX: usize = 65_536;
 /// The maximum number of initial members of a group.
 const MEMBERS_MAX: usize = 9;
 
@@ -32,8 +33,9 @@ pub enum Start {
 
 /// The name of a group, and the way in which an empty replica becomes a member.
 ///
-/// A name converts into the default: all voting hosts create the group together, and a host that
-/// finds that the group already exists joins it as a voter.
+/// A name converts into the default. With it, [`Runtime::create_group`](crate::Runtime::create_group)
+/// chooses the hosts. With [`Runtime::group`](crate::Runtime::group), all voting hosts create the group
+/// together, and a host that finds that the group already exists joins it as a voter.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct GroupConfig {
@@ -42,6 +44,8 @@ pub struct GroupConfig {
     pub(crate) start: Start,
     pub(crate) idles: bool,
     pub(crate) backup: Option<BackupSource>,
+    /// Whether the host has opened the replica by itself, for `Runtime::create_group`.
+    pub(crate) is_placed: bool,
 }
 
 impl GroupConfig {
@@ -53,12 +57,20 @@ impl GroupConfig {
             start: Start::Bootstrap,
             idles: true,
             backup: None,
+            is_placed: false,
         }
     }
 
-    /// Sets the ids of the hosts that create the group, including this one. The group is created
-    /// once all of them have opened it with the same members. The first one starts the first
-    /// election, so it usually becomes the leader.
+    /// Returns the configuration of a replica that its host opens by itself.
+    pub(crate) fn placed(name: &str, idles: bool) -> Self {
+        Self { idles, is_placed: true, ..Self::new(name) }
+    }
+
+    /// Sets the ids of the hosts that create the group. A host that opens the group must be among them.
+    ///
+    /// The group is created once a majority has opened it with the same members, and the others are
+    /// down or have opened it too. The first one usually becomes the leader, and takes the leadership back
+    /// after a restart.
     pub fn members(mut self, members: impl IntoIterator<Item = impl Into<NodeId>>) -> Self {
         self.members = Some(members.into_iter().map(Into::into).collect());
         self
@@ -103,19 +115,39 @@ impl GroupConfig {
         check_name(&self.name)?;
         let (Some(members), Start::Bootstrap) = (&self.members, self.start) else { return Ok(()) };
 
-        let distinct: BTreeSet<_> = members.iter().filter(|node| node.0 > 0).collect();
-        let problem = if distinct.len() != members.len() || members.len() > MEMBERS_MAX {
-            format!("list at most {MEMBERS_MAX} different ids above 0")
-        } else if !members.contains(&me) {
-            format!(
-                "{me} is not among them; use `GroupConfig::join` to become a member, or \
-                 `Runtime::handle` to use the group as a client"
-            )
-        } else {
+        check_members(&self.name, members)?;
+        if members.contains(&me) {
             return Ok(());
-        };
-        Err(Error::Config(format!("invalid members of the group `{}`: {problem}", self.name)))
+        }
+        Err(Error::Config(format!(
+            "invalid members of the group `{}`: {me} is not among them; use `GroupConfig::join` to \
+             become a member, or `Runtime::handle` to use the group as a client",
+            self.name
+        )))
     }
+
+    /// Checks a configuration for `Runtime::create_group`.
+    pub(crate) fn check_order(&self) -> Result<()> {
+        check_name(&self.name)?;
+        if self.start != Start::Bootstrap || self.backup.is_some() {
+            return Err(Error::Config(
+                "`join`, `wait_until_added` and `restore` concern a single replica; pass them to \
+                 `Runtime::group` instead of `Runtime::create_group`"
+                    .into(),
+            ));
+        }
+        self.members.as_ref().map_or(Ok(()), |members| check_members(&self.name, members))
+    }
+}
+
+pub(crate) fn check_members(name: &str, members: &[NodeId]) -> Result<()> {
+    let distinct: BTreeSet<_> = members.iter().filter(|node| node.0 > 0).collect();
+    if distinct.len() == members.len() && (1..=MEMBERS_MAX).contains(&members.len()) {
+        return Ok(());
+    }
+    Err(Error::Config(format!(
+        "invalid members of the group `{name}`: list 1 to {MEMBERS_MAX} different ids above 0"
+    )))
 }
 
 impl<T: Into<String>> From<T> for GroupConfig {
@@ -167,9 +199,10 @@ pub struct GroupInfo {
     /// The hosts that have a replica or have lost one. A former member remains until it deletes or
     /// loses its data, or leaves the cluster.
     pub hosts: Vec<NodeId>,
-    /// The hosts that are to become members, or are rebuilding a lost replica.
+    /// The hosts that are to become members, such as one that was down when the group was created, or that
+    /// are rebuilding a lost replica.
     pub joining: Vec<NodeId>,
-    /// The members and hosts that are down, or that have deleted or lost their replica.
+    /// The members and hosts that are down, or that have deleted, lost or not yet opened their replica.
     pub unavailable: Vec<NodeId>,
     /// Whether the replicas belong to two different groups, which an earlier release could create.
     pub is_split: bool,
@@ -180,6 +213,17 @@ pub struct GroupInfo {
 impl GroupInfo {
     pub(crate) fn is_member(&self, host: NodeId) -> bool {
         self.voters.contains(&host) || self.learners.contains(&host)
+    }
+
+    /// Returns whether `host` was down when the group was created, and has no replica yet.
+    pub(crate) fn awaits(&self, host: NodeId) -> bool {
+        self.joining.contains(&host) && !self.hosts.contains(&host)
+    }
+
+    /// Returns whether half of the voters or more are unavailable.
+    pub(crate) fn lacks_quorum(&self) -> bool {
+        let missing = self.voters.iter().filter(|voter| self.unavailable.contains(voter));
+        !self.voters.is_empty() && 2 * missing.count() >= self.voters.len()
     }
 }
 

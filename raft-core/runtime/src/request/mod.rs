@@ -4,6 +4,7 @@
 
 pub(crate) mod blocking;
 pub(crate) mod call;
+mod catalogue;
 pub(crate) mod changes;
 pub(crate) mod command;
 pub(crate) mod comparison;

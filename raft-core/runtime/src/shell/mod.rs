@@ -45,8 +45,7 @@ use self::{
     workers::Workers,
 };
 use crate::{
-    ClientConfig, Config, DiskMachine, Error, GroupMachine, Handle, Identity, OnDisk, Replicated,
-    Result,
+    ClientConfig, Config, DiskMachine, Error, Handle, Identity, OnDisk, Replicated, Result,
     engine::{Engine, Entropy, ServerSettings, Settings, VirtualTime},
     log_to_stderr_as,
     request::blocking::{Runner, Threads},
@@ -109,7 +108,7 @@ where
 {
     let mut config = config.run_client_command();
     if let Some(task) = config.task.take() {
-        task.run(config, GroupMachine::new(machine))?;
+        task.run(config, Box::new(machine))?;
         std::process::exit(0);
     }
 

@@ -2,7 +2,7 @@
 
 use super::connect_with;
 use crate::{
-    Admin, AdminCommand, Config, Console, Error, Identity, Result, Runtime,
+    Admin, AdminCommand, ClientConfig, Config, Console, Error, Handle, Identity, Result, Runtime,
     config::{ClientCommand, ClientTask, exit},
     replicated::Stateless,
 };
@@ -28,9 +28,10 @@ impl Config {
     }
 
     fn run_for_one_group(&self, task: &ClientTask) -> Result<bool> {
-        let connect = || {
-            let handle = connect_with::<Stateless>(task.client(self))?;
-            handle.connected().wait().map(|()| self.console(handle.admin(), task))
+        let connect = || -> Result<Console> {
+            let handle = connect_with::<Stateless>(self.blocking_client())?;
+            check_connection(&handle, task)?;
+            Ok(self.console(handle.admin(), task))
         };
 
         match (&task.command, &task.group) {
@@ -41,8 +42,8 @@ impl Config {
     }
 
     fn run_for_hosts(&self, task: &ClientTask) -> Result<bool> {
-        let hosts = Runtime::connect_with(task.client(self))?;
-        hosts.hosts.connected().wait()?;
+        let hosts = Runtime::connect_with(self.blocking_client())?;
+        check_connection(&hosts.hosts, task)?;
         let admin = match &task.group {
             Some(name) => hosts.handle::<Stateless>(name)?.admin(),
             None => hosts.admin(),
@@ -51,24 +52,35 @@ impl Config {
         console.is_named_group = task.group.is_some();
 
         match (&task.command, &task.group) {
-            (ClientCommand::Admin(AdminCommand::RaiseVersion), None) => {
-                console.raise_all_versions(&hosts)
-            }
             (ClientCommand::Admin(command), _) => console.run(command),
             (ClientCommand::Backup(file), _) => console.backup(file),
             (_, Some(_)) => Err(Error::Config("this command takes no --group".into())),
             (ClientCommand::Groups, None) => console.list_groups(&hosts),
+            (ClientCommand::CreateGroup { name }, None) => console.create_group(&hosts, name),
             (ClientCommand::DeleteGroup { name }, None) => console.delete_group(&hosts, name),
             (ClientCommand::Drain { host }, None) => console.drain(&hosts, (*host).into()),
+            (ClientCommand::Prefer { hosts: preferred }, None) => console.prefer(&hosts, preferred),
         }
+    }
+
+    /// The command blocks its thread, which may be the only one of the application's executor.
+    fn blocking_client(&self) -> ClientConfig {
+        ClientConfig { executor: None, ..self.client() }
     }
 
     fn console(&self, admin: Admin, task: &ClientTask) -> Console {
         let has_certificate = self.common.transport.identity() != Identity::Unverified;
-        let timeout = task.timeout.unwrap_or(self.common.settings.call_timeout);
         Console::new(admin)
             .json(task.prints_json)
             .certificates(has_certificate)
-            .call_timeout(timeout)
+            .call_timeout(self.common.settings.call_timeout)
+    }
+}
+
+/// Reports a wrong address quickly. `init` waits instead, because its servers have usually just been started.
+fn check_connection(handle: &Handle<Stateless>, task: &ClientTask) -> Result<()> {
+    match task.command {
+        ClientCommand::Admin(AdminCommand::Init) => Ok(()),
+        _ => handle.connected().wait(),
     }
 }

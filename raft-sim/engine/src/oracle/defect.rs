@@ -156,6 +156,8 @@ defects! {
     GroupCreatedTwice, NothingLost, "group created again without a deletion";
     ReplicaVanished, NothingLost, "replica deleted without a request";
     TwoGenerationsServe, Linearizable, "two generations of a group serve";
+    GroupMisreported, StatusAccuracy, "existence of a group reported wrongly";
+    LeadershipNotReturned, Converges, "preferred host does not lead its group";
     LearnerPromoted, MembershipRoleSafety, "learner of a group promoted without a request";
     OutdatedAppendAccepted, TermRespected, "append of an old term accepted";
     OutdatedRequestGranted, TermRespected, "vote request of an old term granted";

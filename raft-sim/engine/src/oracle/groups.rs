@@ -34,6 +34,38 @@ pub fn check_new_history(
     Defect::GroupCreatedTwice.check(host, problem)
 }
 
+/// Checks the `sum` that a counter has returned for an addition of 1, after it had returned `earlier`.
+pub fn check_sum(group: &str, earlier: i64, sum: i64) -> Checked {
+    let problem = (sum <= earlier).then(|| {
+        format!("group {group} has the sum {sum} after an addition, but had {earlier} before")
+            .about(&[&InGroup(group)])
+    });
+    Defect::GroupCreatedTwice.check(None, problem)
+}
+
+/// Checks that a call has reported `group` as unknown if, and only if, the group `is_deleted`.
+pub fn check_existence(group: &str, is_deleted: bool, is_reported_unknown: bool) -> Checked {
+    let problem = match (is_deleted, is_reported_unknown) {
+        (true, false) => Some("has been deleted, but a call to it was not told so"),
+        (false, true) => Some("has been created, but a call was told that it does not exist"),
+        _ => None,
+    };
+    let problem =
+        problem.map(|problem| format!("group {group} {problem}").about(&[&InGroup(group)]));
+    Defect::GroupMisreported.check(None, problem)
+}
+
+/// Checks a cluster at rest, in which the `preferred` host votes in the group `unled` but does not lead it.
+pub fn check_preference(preferred: NodeId, unled: Option<&str>) -> Checked {
+    let problem = unled.map(|group| {
+        format!(
+            "{preferred} is preferred and votes in the idle group {group}, but does not lead it"
+        )
+        .about(&[&preferred, &InGroup(group)])
+    });
+    Defect::LeadershipNotReturned.check(preferred, problem)
+}
+
 /// Checks that `host` has opened no empty replica in place of one whose data it had to keep.
 pub fn check_opening(group: &str, host: NodeId, has_vanished: bool) -> Checked {
     let problem = has_vanished.then(|| {

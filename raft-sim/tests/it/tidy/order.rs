@@ -19,7 +19,7 @@ const RUNTIME: Order = &[
     &["error"],
     &["log", "on_disk", "request", "stack"],
     &["engine"],
-    &["handle", "recorder", "transport"],
+    &["group_machine", "handle", "recorder", "transport"],
     &["maintenance"],
     &["console"],
     &["config"],

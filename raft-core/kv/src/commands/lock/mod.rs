@@ -47,7 +47,7 @@ impl Group {
             let Some(mut lock) = lock? else { return Ok(None) };
 
             let status = supervise::run(command, lock.token, |wait| lock.await_loss(wait));
-            let _expires_otherwise = lock.release().timeout(self.patience()).wait();
+            let _expires_otherwise = lock.release().wait();
             status.map(Some)
         })?;
 

@@ -3,26 +3,30 @@
 #[cfg(test)]
 mod tests;
 
-use std::path::Path;
+use std::{path::Path, sync::Arc};
 
 use raft_core::NodeId;
 
 use super::{
     Config, RecoverArgs,
-    tasks::{Task, describe_backup, print},
+    tasks::{Task, describe_backup},
 };
 use crate::{Error, GroupMachine, Maintenance, Result};
 
 pub(super) type Machines = dyn Fn(&str, NodeId) -> Result<GroupMachine> + Send + Sync;
 
-/// Maintenance of named groups.
+/// Named groups.
 impl Config {
-    /// Gives the [subcommands](Config::from_args) of a [`Runtime`](crate::Runtime) the state machines
-    /// of its groups. Without them, `backup` and `recover` fail, and `verify` and `restore` compare
-    /// only checksums. A running host never calls `machine`.
+    /// Gives a [`Runtime`](crate::Runtime) the state machines of its groups. `machine` gets the name of a
+    /// group and the id of a host, and may block, for example to open a database.
     ///
-    /// `machine` gets the name of a group and a host, as for [`Maintenance::backup_groups`]. `verify`
-    /// and `restore` pass the configured id, and import nothing into a database.
+    /// A running host calls it to open the replicas of the groups of
+    /// [`Runtime::create_group`](crate::Runtime::create_group). If it fails, only that replica stays closed,
+    /// and the host tries again within 30 seconds.
+    ///
+    /// The [subcommands](Config::from_args) call it for any group. Without it, `backup` and `recover` fail,
+    /// and `verify` and `restore` compare only checksums. Those two pass the configured id, and import
+    /// nothing into a database.
     ///
     /// ```no_run
     /// use raft_runtime::{Config, GroupMachine, Runtime, machines::Kv};
@@ -35,7 +39,10 @@ impl Config {
         mut self,
         machine: impl Fn(&str, NodeId) -> Result<GroupMachine> + Send + Sync + 'static,
     ) -> Self {
-        self.group_machines = Some(Box::new(machine));
+        let machine = Arc::new(machine);
+        self.group_machines = Some(machine.clone());
+        self.server.group_machines =
+            Some(GroupMachine::for_engine(move |name, host| machine(name, host)));
         self
     }
 }
@@ -43,6 +50,7 @@ impl Config {
 impl Task {
     /// Carries out the subcommand for a host of named groups, and prints its result.
     pub(crate) fn run_for_groups(self, config: Config) -> Result<()> {
+        let print = self.printer();
         print(&GroupTasks::run(self, config)?)
     }
 }
@@ -75,7 +83,9 @@ impl GroupTasks {
         let machine = self.machines()?;
         let dir = self.config.directory();
         if let Some(name) = &self.maintenance.group {
-            let backup = self.maintenance.backup_with(&dir, file, |host| machine(name, host))?;
+            let backup = self
+                .maintenance
+                .write_file(&dir, file, |host| Ok(machine(name, host)?.for_maintenance()))?;
             return Ok(describe_backup(file, backup));
         }
 
@@ -117,7 +127,9 @@ impl GroupTasks {
             None if args.dry_run => maintenance.plan_groups_recovery(dirs)?.to_string(),
             Some(name) => {
                 let machine = self.machines()?;
-                maintenance.recover_with(dirs, |host| machine(name, host))?.to_string()
+                maintenance
+                    .recover_with(dirs, |host| Ok(machine(name, host)?.for_maintenance()))?
+                    .to_string()
             }
             None => maintenance.recover_groups(dirs, self.machines()?)?.to_string(),
         })

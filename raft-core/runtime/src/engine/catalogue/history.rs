@@ -74,5 +74,6 @@ impl Row {
         self.departed_index = LogIndex::ZERO;
         self.cluster = history.cluster;
         self.is_split = false;
+        self.awaited.clear();
     }
 }

@@ -13,8 +13,11 @@ use raft_core::{
     rsm::{Applying, Encoding, Format, FormatError, Machine, Reader},
 };
 
-use super::{Catalogue, Update};
-use crate::{replicated::HOSTS_VERSION, util::lock};
+use super::{Catalogue, Update, placement::Additions};
+use crate::{
+    replicated::{CATALOGUE_VERSION, HOSTS_VERSION},
+    util::lock,
+};
 
 /// The state machine of the group of all hosts. Its clones share one catalogue.
 #[derive(Clone, Default)]
@@ -105,20 +108,28 @@ impl Format for SharedCatalogue {
     }
 
     fn capture(&self) -> Result<Self::Capture, FormatError> {
-        let bytes = self.read(postcard::to_vec).map_err(|_| FormatError::Unsupported)?;
-        Ok(once(bytes.into()))
+        let bytes = self.read(|catalogue| postcard::to_vec(&(catalogue, catalogue.additions())));
+        Ok(once(bytes.map_err(|_| FormatError::Unsupported)?.into()))
     }
 
-    fn capture_as(&self, _version: u32) -> Option<Self::Capture> {
+    fn capture_as(&self, version: u32) -> Option<Self::Capture> {
+        if version == CATALOGUE_VERSION {
+            return Some(once(self.read(postcard::to_vec).ok()?.into()));
+        }
         self.read(|catalogue| *catalogue == Catalogue::default()).then(|| once(Bytes::new()))
     }
 
     fn restore(&mut self, version: u32, bytes: Bytes) -> Result<(), FormatError> {
-        let restored: Catalogue = if version < HOSTS_VERSION {
-            Catalogue::default()
-        } else {
-            postcard::from_bytes(&bytes).map_err(|_| FormatError::Corrupt)?
+        let decoded = match version {
+            ..CATALOGUE_VERSION => Ok(Default::default()),
+            CATALOGUE_VERSION => {
+                postcard::from_bytes(&bytes).map(|old| (old, Additions::default()))
+            }
+            _ => postcard::from_bytes(&bytes),
         };
+        let (mut restored, additions): (Catalogue, Additions) =
+            decoded.map_err(|_| FormatError::Corrupt)?;
+        restored.restore_additions(additions);
 
         let State { catalogue, changed } = &mut *lock(&self.0);
         changed.extend(catalogue.rows.keys().chain(restored.rows.keys()));

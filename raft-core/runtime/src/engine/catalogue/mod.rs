@@ -9,6 +9,7 @@
 
 mod history;
 mod machine;
+mod placement;
 mod row;
 mod start;
 #[cfg(test)]
@@ -19,12 +20,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use raft_core::{GroupId, LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::machine::SharedCatalogue;
+use self::placement::Preference;
 pub(super) use self::{
     history::History,
     row::{Change, Holder, Phase, Plan, Row},
-    start::CatalogueStart,
+    start::VersionRaise,
 };
+pub(crate) use self::{machine::SharedCatalogue, placement::Placement};
 
 /// A command of the catalogue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +35,13 @@ pub(crate) enum Update {
     Begin,
     /// The changes of one host, and the members of the cluster as its leader has known them.
     Batch { batch: Batch, hosts: Vec<NodeId> },
+    /// Makes hosts create the group, or open it by themselves if it exists.
+    ///
+    /// This is not a change in a batch, because a host repeats its batch even after it has lost the
+    /// leadership, and could then create a group that has been deleted since the request.
+    Place { id: GroupId, name: String, placement: Placement },
+    /// Replaces the preferred hosts.
+    Prefer(Vec<NodeId>),
 }
 
 /// Changes that one host proposes together.
@@ -62,6 +71,9 @@ pub(super) struct Catalogue {
     is_complete: bool,
     /// The hosts as of the latest batch.
     hosts: Vec<NodeId>,
+    /// Stored among the [`placement::Additions`].
+    #[serde(skip)]
+    preference: Preference,
 }
 
 /// The circumstances of a change.
@@ -89,6 +101,10 @@ impl Catalogue {
         &self.hosts
     }
 
+    pub(super) const fn preference(&self) -> &Preference {
+        &self.preference
+    }
+
     pub(super) const fn is_complete(&self) -> bool {
         self.is_complete
     }
@@ -99,22 +115,35 @@ impl Catalogue {
 
     /// Applies the entry at `index`, and adds the groups whose rows have changed to `changed`.
     fn apply(&mut self, index: LogIndex, update: Update, changed: &mut BTreeSet<GroupId>) {
-        let Update::Batch { batch, hosts } = update else {
-            self.is_complete = true;
-            return;
-        };
+        match update {
+            Update::Begin => self.is_complete = true,
+            Update::Batch { batch, hosts } => self.apply_batch(index, batch, &hosts, changed),
+            Update::Place { id, name, placement } => {
+                self.place(index, id, &name, placement);
+                changed.insert(id);
+            }
+            Update::Prefer(hosts) => self.preference = Preference { hosts, index },
+        }
+    }
+
+    fn apply_batch(
+        &mut self,
+        index: LogIndex,
+        batch: Batch,
+        hosts: &[NodeId],
+        changed: &mut BTreeSet<GroupId>,
+    ) {
         if batch.previous != self.latest_batch(batch.host) {
             return;
         }
         self.batches.insert(batch.host, batch.id);
 
         if hosts != self.hosts {
-            self.hosts.clone_from(&hosts);
+            self.hosts = hosts.to_vec();
             self.forget_removed_hosts(changed);
         }
 
-        let context =
-            Context { host: batch.host, hosts: &hosts, index, may_create: self.is_complete };
+        let context = Context { host: batch.host, hosts, index, may_create: self.is_complete };
         for (id, change) in batch.changes {
             let before = self.rows.remove(&id);
             let after = change.apply(before.clone(), &context);

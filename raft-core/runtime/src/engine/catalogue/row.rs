@@ -9,7 +9,7 @@ use bytes::Bytes;
 use raft_core::{ClusterId, Incarnation, LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::{Context, History};
+use super::{Context, History, Placement};
 use crate::engine::network::frame::Seat;
 
 /// The most lost replicas that a row remembers for one host.
@@ -42,6 +42,14 @@ pub(in crate::engine) struct Row {
     /// The latest replicas on each host that have been drained or replaced. The database of one may still
     /// be there, or may return with an old copy of the volume.
     retired: BTreeMap<NodeId, Vec<Incarnation>>,
+    /// Present if the hosts open the group by themselves. A snapshot has this field and the next among its
+    /// additions.
+    #[serde(skip)]
+    pub(in crate::engine) placement: Option<Placement>,
+    /// The hosts that are to become voters and have not entered the row, because they were down when the
+    /// group was created.
+    #[serde(skip)]
+    pub(in crate::engine) awaited: BTreeSet<NodeId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,11 +94,17 @@ impl Plan {
         self.schema == other.schema || self.compatible.contains(&other.schema)
     }
 
-    /// Returns whether all members have this plan among `plans`. Of a backup for which the row is
-    /// `reserved`, only a majority needs a copy, because a disk may have been replaced since the restore.
-    fn is_agreed(&self, plans: &BTreeMap<NodeId, Self>, reserved: Option<u64>) -> bool {
+    /// Returns whether the members that are `present` all have this plan among `plans`. Of a backup for which
+    /// the row is `reserved`, only a majority needs a copy, because a disk may have been replaced since the
+    /// restore.
+    fn is_agreed(
+        &self,
+        present: &[NodeId],
+        plans: &BTreeMap<NodeId, Self>,
+        reserved: Option<u64>,
+    ) -> bool {
         let backup_id = reserved.or(self.backup_id);
-        let offers = || self.members.iter().map(|member| plans.get(member));
+        let offers = || present.iter().map(|member| plans.get(member));
         let agrees = |other: &Self| {
             other.members == self.members
                 && other.settings == self.settings
@@ -99,7 +113,7 @@ impl Plan {
         };
 
         let copies = offers().flatten().filter(|other| other.backup_id == backup_id).count();
-        offers().all(|other| other.is_some_and(agrees)) && 2 * copies > self.members.len()
+        offers().all(|other| other.is_some_and(agrees)) && 2 * copies > present.len()
     }
 }
 
@@ -156,6 +170,11 @@ pub(in crate::engine) enum Change {
     Recover(History),
     /// The group has removed the replica before it had the role that it has claimed.
     Withdraw(Incarnation),
+    /// An empty replica that its host has opened by itself offers to be an initial member. Unlike `Create`,
+    /// this cannot bring back a group that has been deleted meanwhile.
+    Offer { generation: LogIndex, incarnation: Incarnation, plan: Plan },
+    /// The replica has offered to be an initial member, and these other members are down.
+    Excuse(Vec<NodeId>),
 }
 
 impl Holder {
@@ -185,14 +204,19 @@ impl Change {
     /// Returns the row that results from this change of `row`.
     pub(super) fn apply(self, row: Option<Row>, context: &Context<'_>) -> Option<Row> {
         let mut row = match (row, &self) {
-            (Some(row), Self::Create { name, .. }) if context.may_create && row.has_ended() => {
-                Row { holders: row.holders, ..Row::new(name, context) }
+            (Some(mut row), Self::Create { name, .. }) if context.may_create && row.has_ended() => {
+                row.begin_again(name, context.index);
+                row
             }
             (Some(row), _) => row,
-            (None, Self::Create { name, .. }) if context.may_create => Row::new(name, context),
-            (None, Self::Adopt { name, .. }) if !context.may_create => Row::new(name, context),
+            (None, Self::Create { name, .. }) if context.may_create => {
+                Row::new(name, context.index)
+            }
+            (None, Self::Adopt { name, .. }) if !context.may_create => {
+                Row::new(name, context.index)
+            }
             (None, Self::Reserve { name, backup_id }) if !context.may_create => {
-                Row { backup_id: Some(*backup_id), ..Row::new(name, context) }
+                Row { backup_id: Some(*backup_id), ..Row::new(name, context.index) }
             }
             (None, _) => return None,
         };
@@ -219,6 +243,12 @@ impl Change {
                 if context.may_create && !row.lists(host, incarnation) => {}
             Self::Create { name, .. } | Self::Adopt { name, .. } if name != row.name => {}
             Self::Create { incarnation, plan, .. } => row.offer(context, incarnation, plan),
+            Self::Offer { generation, incarnation, plan }
+                if generation == row.generation && row.expects(host) =>
+            {
+                row.offer(context, incarnation, plan);
+            }
+            Self::Excuse(absent) => row.start_without(host, &absent),
             Self::Enter { generation, incarnation, claim } if generation == row.generation => {
                 row.enter(host, incarnation, claim);
             }
@@ -229,6 +259,7 @@ impl Change {
             Self::Recover(history) => row.recover(&history),
             Self::Members { cluster, index, members } => row.report(cluster, index, members),
             Self::Enter { .. }
+            | Self::Offer { .. }
             | Self::Delete(_)
             | Self::Reserve { .. }
             | Self::Invite { .. }
@@ -241,10 +272,10 @@ impl Change {
 }
 
 impl Row {
-    fn new(name: &str, context: &Context<'_>) -> Self {
+    pub(super) fn new(name: &str, generation: LogIndex) -> Self {
         Self {
             name: name.into(),
-            generation: context.index,
+            generation,
             phase: Phase::Creating(BTreeMap::new()),
             holders: BTreeMap::new(),
             members: BTreeMap::new(),
@@ -254,7 +285,35 @@ impl Row {
             backup_id: None,
             departed_index: LogIndex::ZERO,
             retired: BTreeMap::new(),
+            placement: None,
+            awaited: BTreeSet::new(),
         }
+    }
+
+    /// Replaces a group that has ended with a new one, which inherits the replicas that are to be deleted.
+    pub(super) fn begin_again(&mut self, name: &str, generation: LogIndex) {
+        *self = Self { holders: mem::take(&mut self.holders), ..Self::new(name, generation) };
+    }
+
+    /// Starts a new generation unless a creation is in progress, because an earlier one may have been deleted.
+    pub(super) fn begin_attempt(&mut self, generation: LogIndex) {
+        if self.is_being_deleted() {
+            self.generation = generation;
+        }
+    }
+
+    /// Returns whether the row remains only until its hosts have deleted their replicas.
+    pub(in crate::engine) fn is_being_deleted(&self) -> bool {
+        match &self.phase {
+            Phase::Creating(plans) => plans.is_empty() && !self.is_ordered(),
+            Phase::Live { .. } => false,
+            Phase::Deleted => true,
+        }
+    }
+
+    /// Returns whether a restore or an operator has asked for a group that has not been created yet.
+    const fn is_ordered(&self) -> bool {
+        self.is_reserved() || matches!(self.phase, Phase::Creating(_)) && self.placement.is_some()
     }
 
     pub(in crate::engine) const fn is_live(&self) -> bool {
@@ -359,7 +418,7 @@ impl Row {
             self.leave(host);
         }
         self.retired.retain(|host, _| hosts.contains(host) || self.holders.contains_key(host));
-        self.is_reserved() || !self.holders.is_empty()
+        self.is_ordered() || !self.holders.is_empty()
     }
 
     pub(in crate::engine) const fn is_reserved(&self) -> bool {
@@ -367,13 +426,15 @@ impl Row {
     }
 
     fn invite(&mut self, from: NodeId, to: NodeId) {
-        let Some(seat) = self.members.get(&from).copied() else { return };
-        if !self.is_live() {
+        if !self.is_live() || self.holders.contains_key(&to) && !self.has_lost_former_member(to) {
             return;
         }
-        if self.holders.contains_key(&to) && !self.has_lost_former_member(to) {
+        let Some(seat) = self.members.get(&from).copied() else {
+            if self.awaited.remove(&from) {
+                self.holders.insert(to, Holder { claim: Some(Seat::VOTER), ..Holder::default() });
+            }
             return;
-        }
+        };
 
         // An earlier invitation has gone to a host that no longer runs.
         self.holders.retain(|_, holder| holder.replaces != Some(from) || !holder.is_invited());
@@ -387,6 +448,7 @@ impl Row {
     }
 
     fn evict(&mut self, host: NodeId) {
+        self.awaited.remove(&host);
         if self.is_live() && self.knows_members() && !self.members.contains_key(&host) {
             if let Some(holder) = self.holders.get(&host)
                 && !holder.is_invited()
@@ -428,24 +490,46 @@ impl Row {
     }
 
     fn offer(&mut self, context: &Context<'_>, incarnation: Incarnation, plan: Plan) {
-        let Phase::Creating(plans) = &mut self.phase else { return };
-        if plans.is_empty() && self.backup_id.is_none() {
-            self.generation = context.index; // The earlier attempt may have been deleted.
+        if !matches!(self.phase, Phase::Creating(_)) {
+            return;
         }
+        self.begin_attempt(context.index);
 
         let host = context.host;
         self.holders.insert(host, Holder { incarnation, ..Holder::default() });
-        plans.insert(host, plan.clone());
-        if !plan.is_agreed(plans, self.backup_id) {
-            return;
+        if let Phase::Creating(plans) = &mut self.phase {
+            plans.insert(host, plan);
         }
+        self.start_without(host, &[]);
+    }
 
-        let agreed = plan.members.iter().filter_map(|host| plans.get(host));
-        let schemas = agreed.map(|plan| plan.schema).collect();
+    /// Returns the members in the plan of `host` other than the `absent` ones, if they are a majority and
+    /// agree with that plan.
+    pub(in crate::engine) fn initial_members(
+        &self,
+        host: NodeId,
+        absent: &[NodeId],
+    ) -> Option<Vec<NodeId>> {
+        let Phase::Creating(plans) = &self.phase else { return None };
+        let plan = plans.get(&host)?;
+        let mut present = plan.members.clone();
+        present.retain(|member| !absent.contains(member));
+
+        let is_majority = 2 * present.len() > plan.members.len();
+        (is_majority && plan.is_agreed(&present, plans, self.backup_id)).then_some(present)
+    }
+
+    /// Makes the group live with the plan of `host`, if its members other than the `absent` ones agree.
+    fn start_without(&mut self, host: NodeId, absent: &[NodeId]) {
+        let Some(present) = self.initial_members(host, absent) else { return };
+        let Phase::Creating(plans) = &self.phase else { return };
+        let plan = &plans[&host];
+        let schemas = present.iter().map(|member| plans[member].schema).collect();
 
         self.backup_id = self.backup_id.or(plan.backup_id);
-        self.holders.retain(|host, holder| plan.members.contains(host) || holder.is_doomed);
-        self.members = plan.members.iter().map(|host| (*host, Seat::VOTER)).collect();
+        self.awaited = plan.members.iter().copied().filter(|host| absent.contains(host)).collect();
+        self.holders.retain(|host, holder| present.contains(host) || holder.is_doomed);
+        self.members = present.iter().map(|host| (*host, Seat::VOTER)).collect();
         let holders = self.holders.iter().filter(|(_, holder)| !holder.is_doomed);
         let initial = holders.map(|(host, holder)| (*host, holder.incarnation)).collect();
         self.phase = Phase::Live { initial, schemas };
@@ -455,6 +539,7 @@ impl Row {
         if !self.is_live() {
             return;
         }
+        self.awaited.remove(&host);
         let Some(holder) = self.holders.get_mut(&host) else {
             self.holders.insert(host, Holder { incarnation, claim, ..Holder::default() });
             return;
@@ -587,6 +672,8 @@ impl Row {
             Phase::Live { .. } | Phase::Deleted => Phase::Deleted,
         };
         self.backup_id = None;
+        self.placement = None;
+        self.awaited.clear();
         self.holders.values_mut().for_each(|holder| holder.is_doomed = true);
     }
 }

@@ -417,3 +417,68 @@ fn only_a_holder_of_a_group_without_initial_members_brings_an_empty_voter_in() {
     log.change(2, Change::Enter { generation, incarnation: Incarnation(20), claim: None });
     assert!(log.row().holder(NodeId(2), Incarnation(20)).is_some_and(Holder::is_intact));
 }
+
+fn place(members: &[u64]) -> Update {
+    let members = members.iter().copied().map(NodeId).collect();
+    let placement = Placement { members, first: None, idles: true };
+    Update::Place { id: GROUP, name: "g".into(), placement }
+}
+
+fn offer(generation: LogIndex, incarnation: u64, members: &[u64]) -> Change {
+    let Change::Create { incarnation, plan, .. } = create(incarnation, members) else { panic!() };
+    Change::Offer { generation, incarnation, plan }
+}
+
+#[test]
+fn only_a_majority_creates_a_group_without_the_others() {
+    let mut log = Log::new();
+    log.change(1, create(10, &[1, 2, 3]));
+    log.change(1, Change::Excuse(vec![NodeId(2), NodeId(3)]));
+    log.change(1, Change::Excuse(vec![NodeId(3)]));
+    assert_eq!(log.initial(), None);
+
+    log.change(2, create(20, &[1, 2, 3]));
+    log.change(1, Change::Excuse(vec![NodeId(3)]));
+    log.change(3, create(30, &[1, 2, 3]));
+    log.change(3, Change::Excuse(vec![NodeId(1)]));
+    assert_eq!(log.initial(), Some(vec![10, 20]));
+    assert_eq!(log.row().awaited, [NodeId(3)].into());
+}
+
+#[test]
+fn a_late_offer_does_not_bring_back_a_deleted_group() {
+    let mut log = Log::new();
+    log.apply(place(&[1]));
+    let generation = log.row().generation;
+    log.change(2, Change::Delete(generation));
+    log.change(1, offer(generation, 10, &[1]));
+    assert_eq!(log.catalogue.row(GROUP), None);
+
+    log.apply(place(&[1]));
+    log.change(1, offer(generation, 10, &[1]));
+    assert_eq!(log.initial(), None);
+    log.change(1, offer(log.row().generation, 10, &[1]));
+    log.apply(place(&[2]));
+    assert_eq!(log.initial(), Some(vec![10]));
+}
+
+#[test]
+fn the_additions_follow_the_snapshot_of_the_first_version() {
+    use raft_core::rsm::Format;
+
+    let mut log = Log::with_group();
+    let first = postcard::to_vec(&log.catalogue).unwrap();
+    log.apply(place(&[1, 2]));
+    log.apply(Update::Prefer(vec![NodeId(2)]));
+    let second = postcard::to_vec(&(&log.catalogue, log.catalogue.additions())).unwrap();
+    assert!(second.starts_with(&first));
+
+    let mut shared = SharedCatalogue::default();
+    shared.restore(3, second.clone().into()).unwrap();
+    assert!(shared.read(|restored| *restored == log.catalogue));
+    assert_eq!(shared.capture().unwrap().next().unwrap(), second);
+
+    shared.restore(2, first.clone().into()).unwrap();
+    assert!(shared.read(|restored| *restored == Log::with_group().catalogue));
+    assert_eq!(shared.capture_as(2).unwrap().next().unwrap(), first);
+}

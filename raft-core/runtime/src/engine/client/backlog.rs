@@ -52,6 +52,10 @@ impl<T> Backlog<T> {
         self.calls.pop_front()
     }
 
+    pub(super) fn pop_if(&mut self, test: impl FnOnce(&T) -> bool) -> Option<T> {
+        self.calls.pop_front_if(|(_, call)| test(call)).map(|(_, call)| call)
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         if self.calls.is_empty() { None } else { self.search_at }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raft_core::{Instant, rsm::Machine};
 use slab::Slab;
 
-use super::{backlog::Backlog, context::Context, pacer::Load, sessions::Part};
+use super::{backlog::Backlog, context::Context, lookup::Absence, pacer::Load, sessions::Part};
 use crate::{
     Error, Result,
     request::{
@@ -18,6 +18,7 @@ use crate::{
 /// A batch that no session has taken, so that none of its commands can have an effect yet.
 pub(super) struct Unsent<M: Machine> {
     commands: PerCall<M::Command>,
+    begun_at: Instant,
     deadline: Instant,
     replies: Replies<M::Reply>,
 }
@@ -26,7 +27,7 @@ impl<M: Machine> Unsent<M> {
     /// Starts the timeout of `batch`.
     pub(super) fn new(context: &Context<'_>, batch: Batch<M>) -> Self {
         let deadline = context.deadline(batch.timeout);
-        Self { commands: batch.commands, deadline, replies: batch.replies }
+        Self { commands: batch.commands, begun_at: context.now, deadline, replies: batch.replies }
     }
 
     pub(super) fn fail(self, error: &Error) {
@@ -107,6 +108,13 @@ impl<M: Machine> Batches<M> {
         }
     }
 
+    pub(super) fn on_absence(&mut self, absence: &Absence) {
+        while let Some(batch) = self.backlog.pop_if(|batch| absence.concerns(batch.begun_at)) {
+            self.backlog_calls -= batch.commands.len();
+            batch.fail(&absence.error);
+        }
+    }
+
     /// Records that a session takes `batch`. Returns `None` if it has timed out.
     pub(super) fn submit(
         &mut self,
@@ -118,7 +126,7 @@ impl<M: Machine> Batches<M> {
             return None;
         }
 
-        let Unsent { commands, deadline, replies } = batch;
+        let Unsent { commands, deadline, replies, .. } = batch;
         let slot = self.submitted.insert(Submitted { replies, unreported: commands.len() });
         let part = Part { slot, start: 0, end: commands.len() };
         Some(Submission { part, commands, deadline })

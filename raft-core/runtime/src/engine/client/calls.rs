@@ -14,6 +14,7 @@ use super::{
     agreements::{Agreements, NotSent},
     context::Context,
     links::Links,
+    lookup::Absence,
     rejection::Rejection,
     sessionless::{AnswerOf, RequestOf, Sessionless},
     writer::Writer,
@@ -81,6 +82,9 @@ pub(super) trait Calls: Send {
 
     /// Fails the calls that have not been sent.
     fn fail_backlog(&mut self, error: &Error);
+
+    /// Fails the calls that cannot have had an effect, because their named group does not exist.
+    fn on_absence(&mut self, absence: &Absence);
 
     /// Accepts no more calls. Returns whether the accepted ones have completed.
     fn drain(&mut self, context: &mut Context<'_>) -> bool;
@@ -173,7 +177,7 @@ impl<M: Replicated> TypedCalls<M> {
             Request::Watch { key, query, answers } => {
                 self.writer.watches.insert(key, query, answers)
             }
-            Request::Next { key } => self.writer.watches.want(key),
+            Request::Next { key } => self.writer.watches.want(context.now, key),
             Request::Unwatch { key } => self.writer.unwatch(context.now, key),
             Request::Subscribe(subscriber) if self.replica.is_some() => {
                 // A replica that has not started does not empty this queue.
@@ -347,6 +351,11 @@ impl<M: Replicated> Calls for TypedCalls<M> {
     fn fail_backlog(&mut self, error: &Error) {
         self.writer.fail_backlog(error);
         self.all_reads().for_each(|reads| reads.fail_backlog(error));
+    }
+
+    fn on_absence(&mut self, absence: &Absence) {
+        self.writer.on_absence(absence);
+        self.reads.on_absence(absence);
     }
 
     fn drain(&mut self, context: &mut Context<'_>) -> bool {

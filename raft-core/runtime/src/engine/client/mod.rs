@@ -10,6 +10,7 @@ mod calls;
 mod channel;
 mod context;
 mod links;
+mod lookup;
 mod named;
 mod operator;
 mod pacer;

@@ -19,6 +19,7 @@ use super::{
     calls::{Calls, TypedCalls},
     channel::Channel,
     links::Links,
+    lookup::{Lookup, Lookups},
 };
 use crate::{
     Error, Replicated, Result,
@@ -52,6 +53,8 @@ pub(crate) struct NewChannel {
 struct Shared {
     requests: Arc<Mailbox<EngineRequest>>,
     doorbell: Arc<Doorbell>,
+    /// `None` if the handle has a replica.
+    lookup: Option<Box<Lookup>>,
     has_replica: bool,
     end: Arc<EndSender>,
 }
@@ -86,7 +89,9 @@ impl NewChannel {
             Box::new(TypedCalls::new(queues, own_loopback, replica, links, ttl_ns, random))
         });
 
-        let shared = Shared { requests, doorbell, has_replica, end: Arc::new(end) };
+        let lookup =
+            if has_replica { None } else { Some(Box::new(Lookup::new(&hosts.port, name))) };
+        let shared = Shared { requests, doorbell, lookup, has_replica, end: Arc::new(end) };
         (Self { group: group_id(name), calls, shared }, link, loopback)
     }
 }
@@ -144,6 +149,7 @@ pub(super) struct Named {
     timers: BTreeSet<(Instant, u64)>,
     servers_changes: u64,
     for_replicas: Vec<(GroupId, ReplicaRequest)>,
+    lookups: Lookups,
     needs_fresh_time: bool,
     settings: Settings,
     random: ChaCha8Rng,
@@ -160,6 +166,7 @@ impl Named {
             timers: BTreeSet::new(),
             servers_changes: 0,
             for_replicas: Vec::new(),
+            lookups: Lookups::default(),
             needs_fresh_time: false,
             settings: settings.clone(),
             random,
@@ -277,14 +284,19 @@ impl Entry {
         network: &mut Network,
         mut ask_replica: impl FnMut(ReplicaRequest),
     ) {
-        let Shared { requests: mailbox, doorbell, has_replica, .. } = &self.shared;
+        let Shared { requests: mailbox, doorbell, lookup, has_replica, .. } = &mut self.shared;
         doorbell.register(&self.waker);
+        if let Some(absence) = lookup.as_mut().and_then(|lookup| lookup.poll(&self.waker)) {
+            self.channel.calls.on_absence(&absence);
+            self.channel.operator.requests.on_absence(&absence);
+        }
 
         let mut requests = Vec::new();
         mailbox.take(&mut requests);
         for request in requests {
             match request {
-                EngineRequest::Lead(reply) if *has_replica => {
+                // The host may have opened a replica by itself.
+                EngineRequest::Lead(reply) if links.local().is_some() => {
                     ask_replica(ReplicaRequest::Lead(reply));
                 }
                 request => self.channel.on_request(now, links, network, request),
@@ -384,6 +396,14 @@ impl Client {
             Some((_, Incoming::Control(Control::Busy))) => {
                 if let Some(from) = from {
                     self.links.on_server_busy(now, from, Some(route));
+                }
+                Ok(())
+            }
+            Some((_, Incoming::Control(Control::Unlisted))) => {
+                let Named { entries, lookups, .. } = &mut self.named;
+                let entry = entries.get_mut(&route.channel);
+                if let Some(lookup) = entry.and_then(|entry| entry.shared.lookup.as_mut()) {
+                    lookup.begin(now, lookups);
                 }
                 Ok(())
             }

@@ -9,7 +9,7 @@ use raft_core::{
     rsm::Machine,
 };
 
-use super::{backlog::Backlog, context::Context, table::Table};
+use super::{backlog::Backlog, context::Context, lookup::Absence, table::Table};
 pub(super) use crate::engine::network::typed::{AnswerOf, RequestOf};
 use crate::{
     Error, Result, boundary,
@@ -27,6 +27,7 @@ pub(super) struct Sessionless<M: Machine, T> {
 
 struct InFlight<T> {
     effect: Effect,
+    begun_at: Instant,
     reply: Reply<T>,
 }
 
@@ -91,7 +92,7 @@ impl<M: Machine<Command: Clone, Query: Clone>, T> Sessionless<M, T> {
                     }
                 }
                 Some(Action::Done { call, result, .. }) => {
-                    if let Some(InFlight { effect, reply }) = self.in_flight.remove(&call) {
+                    if let Some(InFlight { effect, reply, .. }) = self.in_flight.remove(&call) {
                         let result = result.map_err(|failure| error(context, effect, failure));
                         complete(reply, result.and_then(self.convert));
                     }
@@ -114,7 +115,21 @@ impl<M: Machine<Command: Clone, Query: Clone>, T> Sessionless<M, T> {
         {
             let effect = if request.is_read() { Effect::None } else { Effect::Possible };
             let call = self.client.ask_through_outages(request, deadline);
-            self.in_flight.insert(call, InFlight { effect, reply });
+            self.in_flight.insert(call, InFlight { effect, begun_at: context.now, reply });
+        }
+    }
+
+    /// Fails the requests that cannot have an effect, because their named group does not exist.
+    pub(super) fn on_absence(&mut self, absence: &Absence) {
+        let is_futile = |call: &InFlight<T>| {
+            matches!(call.effect, Effect::None) && absence.concerns(call.begun_at)
+        };
+        for call in self.in_flight.keys_where(is_futile) {
+            if self.client.cancel(call).is_some()
+                && let Some(InFlight { reply, .. }) = self.in_flight.remove(&call)
+            {
+                complete(reply, Err(absence.error.clone()));
+            }
         }
     }
 

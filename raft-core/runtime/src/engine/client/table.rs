@@ -28,6 +28,18 @@ impl<K: Ord, V> Table<K, V> {
         self.values.get_mut(*self.slots.get(key)?)
     }
 
+    /// Returns the keys of the values that pass `test`.
+    pub(super) fn keys_where(&self, test: impl Fn(&V) -> bool) -> Vec<K>
+    where
+        K: Copy,
+    {
+        self.slots
+            .iter()
+            .filter(|(_, slot)| test(&self.values[**slot]))
+            .map(|(key, _)| *key)
+            .collect()
+    }
+
     pub(super) fn insert(&mut self, key: K, value: V) {
         if let Some(replaced) = self.slots.insert(key, self.values.insert(value)) {
             self.values.remove(replaced);

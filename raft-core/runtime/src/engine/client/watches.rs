@@ -11,6 +11,7 @@ use raft_core::{
     rsm::{NotArmed, serde_format::named_value_digest},
 };
 
+use super::lookup::Absence;
 use super::{sessionless::AnswerOf, table::Table};
 use crate::{Error, Replicated, Result, boundary::contain, request::feed::FeedSender};
 
@@ -32,6 +33,8 @@ struct Watch<M: Replicated> {
     latest: Option<u64>,
     /// Whether the reader waits for another answer.
     is_wanted: bool,
+    /// When the reader has last asked for an answer.
+    wanted_at: Instant,
     registration: Option<Registration>,
 }
 
@@ -62,7 +65,14 @@ impl<M: Replicated> Watches<M> {
     ) {
         self.watches.insert(
             key,
-            Watch { query, answers, latest: None, is_wanted: false, registration: None },
+            Watch {
+                query,
+                answers,
+                latest: None,
+                is_wanted: false,
+                wanted_at: Instant(0),
+                registration: None,
+            },
         );
     }
 
@@ -72,9 +82,10 @@ impl<M: Replicated> Watches<M> {
         self.watches.remove(&key)?.registration
     }
 
-    pub(super) fn want(&mut self, key: u64) {
+    pub(super) fn want(&mut self, now: Instant, key: u64) {
         if let Some(watch) = self.watches.get_mut(&key) {
             watch.is_wanted = true;
+            watch.wanted_at = now;
             if watch.registration.is_none() {
                 self.due.insert(key);
             }
@@ -159,6 +170,17 @@ impl<M: Replicated> Watches<M> {
                 self.due.insert(key);
             }
         }
+    }
+
+    pub(super) fn on_absence(&mut self, absence: &Absence) {
+        self.due.retain(|key| match self.watches.get_mut(key) {
+            Some(watch) if absence.concerns(watch.wanted_at) => {
+                watch.is_wanted = false;
+                watch.answers.send(Err(absence.error.clone()));
+                false
+            }
+            _ => true,
+        });
     }
 
     /// Reports `error` to the readers that wait for an evaluation to start.

@@ -19,6 +19,7 @@ use super::{
     backlog::Backlog,
     batches::{Batches, Submission, Unsent},
     context::Context,
+    lookup::Absence,
     pacer::{Load, Pacer},
     sessionless::{AnswerOf, RequestOf},
     sessions::{Part, Purpose, Session, Sessions, Waiter},
@@ -185,6 +186,28 @@ impl<M: Replicated> Writer<M> {
         self.batches.fail_backlog(error);
         self.to_open.take_all().for_each(|(_, open)| complete(open.opened, Err(error.clone())));
         self.watches.fail_due(error);
+    }
+
+    /// Fails the calls that wait for a session of a group that does not exist, and gives up the implicit
+    /// sessions. A write that a session has taken waits for its timeout, because it may have been applied
+    /// before the group was deleted.
+    pub(super) fn on_absence(&mut self, absence: &Absence) {
+        self.batches.on_absence(absence);
+        self.watches.on_absence(absence);
+
+        let sessions = &self.sessions;
+        self.implicit
+            .retain(|slot| sessions.get(*slot).is_some_and(|it| !absence.concerns(it.used_at)));
+        self.sessions.touch_all(|session| {
+            if !absence.concerns(session.used_at) {
+                return;
+            }
+            if let Purpose::Explicit { opened, .. } = &mut session.purpose {
+                let Some(opened) = opened.take() else { return };
+                complete(opened, Err(absence.error.clone()));
+            }
+            session.client.close();
+        });
     }
 
     /// Closes all sessions before a shutdown.

@@ -183,9 +183,8 @@ pub(super) trait Group: Any + Send {
 
     fn bootstrap(&mut self, now: Instant, bootstrap: Bootstrap) -> Result<(), BootstrapError>;
 
-    /// Proposes to raise the application version to that of this code, and returns whether the node
-    /// has accepted the proposal.
-    fn propose_version(&mut self, now: Instant) -> bool;
+    /// Proposes to raise the application version, and returns whether the node has accepted the proposal.
+    fn propose_version(&mut self, now: Instant, version: u32) -> bool;
 
     /// Proposes an encoded command outside any session, and returns whether the node has accepted it.
     fn propose_command(&mut self, now: Instant, command: Bytes) -> bool;

@@ -17,6 +17,7 @@ mod replica;
 mod saves;
 mod services;
 
+pub use self::groups::UnopenedMachine;
 pub(super) use self::{
     coordinator::Host,
     groups::NamedGroups,

@@ -179,11 +179,12 @@ impl HostedReplica {
         }
     }
 
-    /// On the leader of a new group, proposes the version of this code unless the group has it. Returns
-    /// `false` if that must be repeated.
-    pub(super) fn raise_initial_version(&mut self, now: Instant) -> bool {
-        self.group.cluster_version() >= self.group.version()
-            || self.node().role() == Role::Leader && self.group.propose_version(self.clock(now))
+    /// On the leader, proposes the application `version` unless the group has it. Returns `false` if that
+    /// must be repeated.
+    pub(super) fn raise_version(&mut self, now: Instant, version: u32) -> bool {
+        self.group.cluster_version() >= version
+            || self.node().role() == Role::Leader
+                && self.group.propose_version(self.clock(now), version)
     }
 
     /// Carries out the replica's outputs, up to the next one that concerns its owner.
@@ -412,7 +413,7 @@ impl HostedReplica {
                 skipped.map_or_else(CommandReply::Declined, |()| CommandReply::Begun)
             }
             Command::Compare(awaited) => self.group.compare(awaited),
-            Command::Catalogue(_) => CommandReply::NoCatalogue,
+            Command::Catalogue(_) | Command::HasOpened(_) => CommandReply::NoCatalogue,
             Command::ImplicitOwner => CommandReply::Begun,
             Command::Init => CommandReply::Declined("a named group needs no `init`".into()),
         }

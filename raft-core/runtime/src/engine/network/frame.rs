@@ -270,6 +270,8 @@ pub(in crate::engine) enum Control {
     Forbidden(String),
     /// A step in the repair of corrupt entries.
     Entries(EntriesFrame),
+    /// Follows the response to a request for a named group that the sender's copy of the catalogue lacks.
+    Unlisted,
 }
 
 /// Appends a frame of the given kind to `out`, unless `write_body` returns `false`.

@@ -98,6 +98,8 @@ pub(in crate::engine) enum GroupSignal {
     Removed(Incarnation),
     /// The sender's replica was a learner at the committed `index` in the log of `cluster`.
     Listed { incarnation: Incarnation, cluster: ClusterId, index: LogIndex },
+    /// The sender's replica asks the leader of the group with this cluster id for the leadership.
+    Handover(ClusterId),
 }
 
 /// A leader's response to an empty replica, which may then enter the group's row in the catalogue.

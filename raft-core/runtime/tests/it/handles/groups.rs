@@ -108,9 +108,8 @@ fn mistakes_are_reported() {
 
     let client = hosts.client();
     assert!(matches!(client.group("a", Ledger::default()), Err(Error::NotAServer)));
-    let unknown =
-        client.handle::<Ledger>("b").unwrap().write(Command::Add(1)).timeout(SHORT_TIMEOUT);
-    assert!(matches!(unknown.wait(), Err(Error::TimedOut(_))));
+    let unknown = client.handle::<Ledger>("b").unwrap().write(Command::Add(1));
+    assert!(matches!(unknown.wait(), Err(Error::NoSuchGroup(_))));
     let single = raft_runtime::connect_with::<Ledger>(hosts.default_client_config(1)).unwrap();
     assert!(matches!(single.read(Query::Total).wait(), Err(Error::Unreachable(_))));
 

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches, Parser};
 use raft_runtime::{
     ClientConfig, Config, Error, connect, connect_with, start,
     transport::{Connection, Listener},
@@ -134,4 +134,49 @@ fn the_flags_fit_into_an_applications_parser() {
     assert_eq!(application.colour, "red");
     let queue = start(application.raft, Queue::default()).unwrap();
     assert_eq!(queue.node().map(|node| node.0), Some(7));
+}
+
+#[derive(Parser)]
+#[command(name = "my-app")]
+struct Own {
+    #[arg(long, default_value = "red")]
+    colour: String,
+}
+
+#[test]
+fn a_programs_flags_combine_with_the_commands_the_probes_and_the_variables() {
+    let serve = clap::Command::new("serve");
+    for (program, line) in
+        [(Own::command(), "app"), (Own::command().subcommand(serve), "app serve")]
+    {
+        let program = Config::command(program).unwrap();
+        program.clone().debug_assert();
+        let parse = |line: String| program.clone().try_get_matches_from(line.split(' ')).unwrap();
+
+        let status = parse("app --colour blue status --servers 127.0.0.1:1 --json".into());
+        assert_eq!(Own::from_arg_matches(&status).unwrap().colour, "blue");
+        let client = Config::from_matches(&status).unwrap().client();
+        assert!(format!("{client:?}").contains("127.0.0.1:1\""), "{client:?}");
+
+        let server = parse(format!("{line} --id 7 --probes 127.0.0.1:0 --cluster shop"));
+        let config = format!("{:?}", Config::from_matches(&server).unwrap());
+        assert!(config.contains("7") && config.contains("shop"), "{config}");
+
+        let variables: Vec<_> = program.get_arguments().filter_map(clap::Arg::get_env).collect();
+        assert!(
+            ["MY_APP_COLOUR", "MY_APP_SERVERS"]
+                .iter()
+                .all(|name| variables.contains(&name.as_ref()))
+        );
+    }
+}
+
+#[test]
+fn a_program_cannot_hide_a_flag_or_a_command_of_the_runtime() {
+    let with_flag = Own::command().arg(clap::Arg::new("health").long("probes"));
+    let with_command = Own::command().subcommand(clap::Command::new("status"));
+    for (program, name) in [(with_flag, "`probes`"), (with_command, "`status`")] {
+        let error = Config::command(program).unwrap_err().to_string();
+        assert!(error.contains(name), "{error}");
+    }
 }

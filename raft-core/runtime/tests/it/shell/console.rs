@@ -80,6 +80,13 @@ fn a_program_with_named_groups_has_the_commands() {
     for (line, code, expected) in [
         ("groups", 0, "jobs: live; voters n1"),
         ("members --group jobs", 0, "n1 voter"),
+        ("members --group jbos", 2, "there is no group `jbos`"),
+        ("create-group jobs", 0, "jobs: live"),
+        ("compare", 0, "agree in 1 of 1 groups"),
+        ("transfer 1", 0, "leads the 1 groups"),
+        ("prefer 1", 0, "move to n1"),
+        ("status", 0, "groups: 1 live"),
+        ("status", 0, "preferred as the leader"),
         ("backup file --group jobs", 0, "bytes of state in file"),
         ("backup file", 0, "bytes of state in file"),
         ("status --timeout 5M", 2, "m (minutes)"),

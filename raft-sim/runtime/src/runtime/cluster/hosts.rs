@@ -1,7 +1,7 @@
 //! A [`Cluster`] of hosts with named groups.
 
 use raft_core::NodeId;
-use raft_runtime::{Applying, Machine, Result, Runtime, engine::Engine};
+use raft_runtime::{Applying, GroupMachine, Machine, Result, Runtime, engine::Engine};
 
 use super::{Cluster, ClusterBuilder, processes::Access};
 
@@ -32,6 +32,21 @@ impl ClusterBuilder {
         self.start_servers(Box::new(move |settings, server, storage, entropy| {
             let (engine, host) = Engine::runtime(settings, server, storage, entropy)?;
             open(&host)?;
+            Ok((engine, Access::Host(host)))
+        }))
+    }
+
+    /// Starts a cluster of hosts for [`Runtime::create_group`]. `machine` takes the place of
+    /// `Config::group_machines`.
+    #[track_caller]
+    pub fn start_with_group_machines(
+        self,
+        machine: impl Fn(&str, NodeId) -> Result<GroupMachine> + Send + Sync + 'static,
+    ) -> Cluster<NamedGroups> {
+        let machines = GroupMachine::for_engine(machine);
+        self.start_servers(Box::new(move |settings, mut server, storage, entropy| {
+            server.group_machines = Some(machines.clone());
+            let (engine, host) = Engine::runtime(settings, server, storage, entropy)?;
             Ok((engine, Access::Host(host)))
         }))
     }

@@ -199,6 +199,7 @@ impl Server {
         settings.crowded_above = [0, 1, 64, 64][((word >> 20) % 4) as usize];
         settings.observer = Some(Box::new(tape.clone()));
         settings.group_observers = Some(self.group_tapes.observers());
+        settings.group_machines = Some(super::groups::tenant_machines());
         if self.misconfiguration == Some(Misconfiguration::OneClient) {
             settings.clients_max = 1;
         }

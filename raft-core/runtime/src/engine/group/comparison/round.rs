@@ -228,7 +228,7 @@ impl Round {
             replicas.push(ReplicaId { node: id, incarnation: member.incarnation });
         }
 
-        let comparison = Comparison { index, replicas: digests, majority };
+        let comparison = Comparison { index, replicas: digests, majority, groups: Vec::new() };
         Finished { id: self.id, is_automatic: self.is_automatic, reload, comparison, replicas }
     }
 }

@@ -519,8 +519,8 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         Ok(())
     }
 
-    fn propose_version(&mut self, now: Instant) -> bool {
-        self.server.replica_mut().write(now, &Write::RaiseVersion(F::VERSION)).is_ok()
+    fn propose_version(&mut self, now: Instant, version: u32) -> bool {
+        self.server.replica_mut().write(now, &Write::RaiseVersion(version)).is_ok()
     }
 
     fn propose_command(&mut self, now: Instant, command: Bytes) -> bool {

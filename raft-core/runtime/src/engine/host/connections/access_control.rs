@@ -83,7 +83,10 @@ impl AccessControl {
 pub(in crate::engine::host) const fn is_public(command: &Command) -> bool {
     matches!(
         command,
-        Command::Status | Command::ImplicitOwner | Command::Catalogue(CatalogueCommand::List(_))
+        Command::Status
+            | Command::ImplicitOwner
+            | Command::HasOpened(_)
+            | Command::Catalogue(CatalogueCommand::List(_) | CatalogueCommand::Find(_))
     )
 }
 

@@ -16,13 +16,14 @@ use crate::{
         group::Caller,
         host::{
             connections::access_control,
-            groups::{HostTask, catalogue_commands},
+            groups::{HostTask, catalogue_commands, decline},
             monitoring::comparison,
         },
         network::{
             Failure, FailureKind, Incoming, Network,
             comparison::ComparisonFrame,
             frame::{self, Acknowledged, Control, UntypedFrame, kind},
+            routed::Route,
         },
     },
     request::{
@@ -68,9 +69,9 @@ impl Host {
         network: &mut Network,
         frame: &[u8],
     ) {
+        let is_serving = !self.is_held() && !self.has_ended() && self.failure.is_none();
         match frame::split(frame) {
-            // The handle repeats its request.
-            (kind, _) if self.is_held() && kind != Some(kind::CONTROL) => {}
+            (kind, _) if !is_serving && kind != Some(kind::CONTROL) => self.decline_locally(frame),
             _ if self.groups.is_routed(frame) => {
                 let _ = self.dispatch(now, network).on_routed_request(None, frame.into());
             }
@@ -83,6 +84,22 @@ impl Host {
             _ => {
                 let _ = self.on_request(now, network, Caller::Admin, frame.into());
             }
+        }
+    }
+
+    /// Responds to an operator's request from this process while no replica runs, as at the start of a repair.
+    /// A remote caller would see its connection end, but this one would wait until its timeout.
+    fn decline_locally(&mut self, frame: &[u8]) {
+        let (route, request) = Route::split(frame);
+        if request.first() == Some(&kind::ASK) {
+            return; // The handle repeats such a request by itself.
+        }
+
+        let reason =
+            format!("{} is stopping, is being repaired or serves no cluster yet", self.node().id());
+        if let Some(response) = decline(request, reason) {
+            let routed = route.map(|route| route.wrap(&response));
+            self.resources.outbox.respond_locally(routed.unwrap_or(response));
         }
     }
 
@@ -187,13 +204,28 @@ impl Host {
                 {
                     status.summary = format!("{}; {cause}", status.summary);
                 }
+                if self.groups.named().is_some_and(|groups| groups.is_preferred(self.node().id())) {
+                    status.summary.push_str("; preferred as the leader of its groups");
+                }
                 CommandReply::status(status)
             }
             Command::Init => self.on_init(now),
             _ if self.is_held() => CommandReply::Declined("this node serves no cluster yet".into()),
             Command::Catalogue(command) => {
-                catalogue_commands::on_command(command, &mut self.groups, &self.resources.peers)
+                let (reply, update) = catalogue_commands::on_command(
+                    command,
+                    &mut self.groups,
+                    &self.resources.peers,
+                );
+                if let Some(update) = update {
+                    self.proposals.propose_order(now, self.groups.main.group.as_mut(), &update);
+                }
+                reply
             }
+            Command::HasOpened(name) => match self.groups.named() {
+                Some(groups) if groups.has_opened(name) => CommandReply::Found,
+                _ => CommandReply::Absent(Vec::new()),
+            },
             _ => self.groups.main.on_command(now, command, self.resources.disk.is_low()),
         }
     }

@@ -350,13 +350,13 @@ impl Host {
         }
     }
 
-    /// Returns whether this host of named groups must ask its cluster to start a catalogue.
-    pub(in crate::engine) fn lacks_catalogue(&mut self) -> bool {
+    /// Returns the application version for which this host of named groups must ask its cluster.
+    pub(in crate::engine) fn needed_version(&mut self) -> Option<u32> {
+        if self.phase != Phase::Running || self.is_held() || self.groups.main.is_blank() {
+            return None;
+        }
         let has_book = !self.addresses.replicated().is_empty();
-        self.phase == Phase::Running
-            && !self.is_held()
-            && !self.groups.main.is_blank()
-            && catalogue_commands::is_missing(self.groups.main.group.as_mut(), has_book)
+        catalogue_commands::needed_version(&mut self.groups, has_book)
     }
 
     fn start_disk_work(&mut self, now: Instant) {

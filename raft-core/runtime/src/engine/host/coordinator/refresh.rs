@@ -174,6 +174,11 @@ impl Host {
             }
         }
 
+        if self.groups.named().is_some() {
+            let version = self.version_with_rules(members);
+            self.groups.set_common_version(version);
+        }
+
         // A member that has not taken part in the bootstrap may become the first leader.
         let cluster = self.node().origin().cluster;
         let mut peers = self.resources.peers.connected().map(|(_, greeting)| greeting);

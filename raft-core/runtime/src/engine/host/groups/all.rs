@@ -41,6 +41,13 @@ impl Groups {
         self.named.as_deref_mut()
     }
 
+    /// Records the newest application version of the main group that all hosts are known to have.
+    pub(in crate::engine::host) fn set_common_version(&mut self, version: Option<u32>) {
+        if let Some(named) = &mut self.named {
+            named.shared.common_version = version;
+        }
+    }
+
     /// Returns whether `frame` is a request or a chunk for a named group.
     pub(in crate::engine::host) fn is_routed(&self, frame: &[u8]) -> bool {
         self.named.is_some() && frame.first() == Some(&kind::ROUTED)

@@ -93,16 +93,20 @@ impl Survey<'_> {
 
         let mut unavailable: Vec<_> = row.members.keys().chain(&hosts).copied().collect();
         unavailable.retain(|host| !is_available(host));
+        unavailable.extend(&row.awaited);
         unavailable.sort_unstable();
         unavailable.dedup();
 
         let claimants = row.holders.iter().filter(|(_, holder)| holder.claim.is_some());
+        let mut joining = row.awaited.clone();
+        joining.extend(claimants.map(|(host, _)| *host));
+
         GroupInfo {
             name: row.name.clone(),
             generation: row.generation.0,
             phase: match row.phase {
                 Phase::Creating(_) if row.is_reserved() => GroupPhase::Restoring,
-                Phase::Creating(ref plans) if plans.is_empty() => GroupPhase::Deleting,
+                Phase::Creating(_) if row.is_being_deleted() => GroupPhase::Deleting,
                 Phase::Creating(_) => GroupPhase::Creating,
                 Phase::Live { .. } => GroupPhase::Live,
                 Phase::Deleted => GroupPhase::Deleting,
@@ -110,7 +114,7 @@ impl Survey<'_> {
             voters: members(true),
             learners: members(false),
             hosts,
-            joining: claimants.map(|(host, _)| *host).collect(),
+            joining: joining.into_iter().collect(),
             unavailable,
             is_split: row.is_split,
             moves: row
@@ -122,8 +126,15 @@ impl Survey<'_> {
     }
 
     /// Returns whether the member `host` is this host or is connected to it, with its own disk.
-    fn is_running(&self, host: NodeId) -> bool {
+    pub(super) fn is_running(&self, host: NodeId) -> bool {
         host == self.node.id() || self.running_disk_is_listed(host) == Some(true)
+    }
+
+    /// Returns whether `host` is a member that does not run, as far as this host has tried to find out.
+    pub(super) fn is_down(&self, host: NodeId) -> bool {
+        self.node.configuration_in_force_ref().is_member(host)
+            && !self.is_running(host)
+            && !self.peers.awaits_first_dial(host)
     }
 
     /// Returns whether the cluster lists the disk with which `host` runs, or `None` if it is down.

@@ -11,7 +11,7 @@ use raft_core::{
 };
 
 use super::{
-    Groups, Io, catalogue_commands,
+    Groups, Io,
     log::{Done, NamedDone},
     member::Member,
     table::{TRANSFERS_MAX, Table},
@@ -20,7 +20,7 @@ use crate::{
     Result,
     engine::{
         ConnectionId, Defence,
-        catalogue::Batch,
+        catalogue::{Batch, Row},
         group::Caller,
         host::{
             repair::lost_writes::find_loss,
@@ -33,6 +33,7 @@ use crate::{
             routed::{GroupSignal, Route, Signal},
         },
     },
+    replicated::{CATALOGUE_VERSION, HOSTS_VERSION},
     request::command::{Command, CommandReply},
     store::is_named,
 };
@@ -110,8 +111,10 @@ impl<'a> Dispatch<'a> {
     /// Follows the catalogue, and runs the named replicas that have work. On the leader of the hosts,
     /// returns the batch that it is to propose.
     pub(in crate::engine::host) fn run_named(&mut self) -> Option<Batch> {
-        let has_catalogue = catalogue_commands::has_begun(self.groups.main.group.as_mut());
+        let version = self.groups.main.group.cluster_version();
+        let has_catalogue = version >= CATALOGUE_VERSION;
         let (table, mut io) = self.named()?;
+        io.shared.hosts_version = version;
         let was_removed = io.shared.is_removed;
         io.shared.is_removed = io.is_removed_from_hosts();
 
@@ -263,12 +266,20 @@ impl<'a> Dispatch<'a> {
         let Route { group, channel } = Route::take(&mut frame).ok_or_else(no_route)?;
         let caller = Caller::Routed(connection, channel);
 
-        let response = match table.touch_member(group) {
-            Some(member) => member.on_request(caller, frame, &mut io)?,
-            None => decline(io.hosts.id(), frame),
-        };
-        if let Some(response) = response {
+        if let Some(member) = table.touch_member(group) {
+            if let Some(response) = member.on_request(caller, frame, &mut io)? {
+                self.services.respond(group, caller, response);
+            }
+            return Ok(());
+        }
+
+        let is_unknown = !table.has_opened(group) && io.is_unlisted(group);
+        let reason = format!("{} has no open replica of this group", io.hosts.id());
+        if let Some(response) = decline(&frame, reason) {
             self.services.respond(group, caller, response);
+        }
+        if is_unknown {
+            self.services.respond(group, caller, Control::Unlisted.encode());
         }
         Ok(())
     }
@@ -284,6 +295,16 @@ const fn may_follow_a_restart(message: &Message) -> bool {
 }
 
 impl Io<'_> {
+    /// Returns whether this host's copy of the catalogue lacks the group `id`, and all hosts understand the
+    /// commands with which a client would confirm that.
+    fn is_unlisted(&self, id: GroupId) -> bool {
+        self.shared.hosts_version >= HOSTS_VERSION
+            && self
+                .shared
+                .registrar
+                .read(|catalogue| catalogue.row(id).is_none_or(Row::is_being_deleted))
+    }
+
     /// Sends the batch of changes that is due to the leader of the hosts, or returns it on that leader.
     fn send_batch(&mut self) -> Option<Batch> {
         let leader = self.hosts.leader_hint()?;
@@ -311,16 +332,15 @@ fn as_command(frame: &[u8]) -> Option<(u64, Command)> {
     }
 }
 
-/// Returns the response of the host `me`, which has no running replica of the request's group.
-fn decline(me: NodeId, frame: BytesMut) -> Option<Vec<u8>> {
-    let reason = || format!("{me} has no open replica of this group");
-    if let Some((number, _)) = as_command(&frame) {
-        return Some(Control::Reply(number, CommandReply::Declined(reason())).encode());
+/// Returns the response to the request `frame` from a host that has no running replica of its group.
+pub(in crate::engine::host) fn decline(frame: &[u8], reason: String) -> Option<Vec<u8>> {
+    if let Some((number, _)) = as_command(frame) {
+        return Some(Control::Reply(number, CommandReply::Declined(reason)).encode());
     }
 
-    let response: UntypedFrame = match frame::as_operation(&frame) {
-        Some((number, _)) => Frame::Operated(number, Operated::Refused(reason()).into()),
-        None => Frame::Answer(frame::tag(&frame, kind::ASK)?, Answer::NotLeader(None).into()),
+    let response: UntypedFrame = match frame::as_operation(frame) {
+        Some((number, _)) => Frame::Operated(number, Operated::Refused(reason).into()),
+        None => Frame::Answer(frame::tag(frame, kind::ASK)?, Answer::NotLeader(None).into()),
     };
     response.encode(usize::MAX).ok()
 }
@@ -380,6 +400,7 @@ impl Table {
             }
             GroupSignal::Join(theirs) => member.on_claim(from, theirs, Seat::VOTER, io),
             GroupSignal::Claim(theirs, seat) => member.on_claim(from, theirs, seat, io),
+            GroupSignal::Handover(cluster) => member.on_handover(from, cluster, io),
             GroupSignal::Removed(incarnation) => member.on_removed(incarnation),
             // The indexes and versions of a deleted group say nothing about its successor.
             GroupSignal::Listed { cluster, .. } | GroupSignal::ConfiguredSince(_, cluster)

@@ -41,6 +41,11 @@ impl NewReplica {
     }
 }
 
+/// Wraps the state machine of a replica that no handle in this process uses directly.
+pub(super) fn without_handle<F: Format + Replicated + Send>(machine: F) -> Box<dyn Dormant> {
+    Box::new(Typed { machine, loopback: Loopback::<F>::default(), initial: None })
+}
+
 pub(super) trait Dormant: Send {
     fn is_on_disk(&self) -> bool;
 

@@ -155,10 +155,10 @@ impl Member {
         }
     }
 
-    /// Wakes the replica if it has just been opened, or if a change of another host requires it.
+    /// Wakes the replica if it has just been opened or is to lead, or if a change of another host requires it.
     pub(super) fn examine(&mut self, io: &mut Io<'_>) {
         let state = self.idling.state;
-        if self.may_be(state, io) {
+        if self.may_be(state, io) && !self.asks_for_leadership() {
             self.enter(state, io);
             return;
         }
@@ -284,7 +284,7 @@ impl Member {
     }
 
     fn may_idle(&self) -> bool {
-        self.config.idles && self.entrance.is_passive()
+        self.config.idles && self.entrance.is_passive() && !self.asks_for_leadership()
     }
 
     /// Returns whether this leader only needs a quiet period before its first offer.

@@ -53,7 +53,8 @@ pub(super) enum Stage {
 
 pub(super) struct Entry {
     pub(super) config: GroupConfig,
-    /// The channel of the replica's handle. `None` if the entry exists only for a deletion.
+    /// The channel of the replica's handle. `None` if the host has opened the replica by itself, or if the
+    /// entry exists only for a deletion.
     pub(super) channel: Option<u64>,
     guard: Option<NameGuard>,
     pub(super) stage: Stage,
@@ -77,7 +78,11 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    fn new(config: GroupConfig, handle: Option<(u64, NameGuard)>, stage: Stage) -> Box<Self> {
+    pub(super) fn new(
+        config: GroupConfig,
+        handle: Option<(u64, NameGuard)>,
+        stage: Stage,
+    ) -> Box<Self> {
         let (channel, guard) = handle.unzip();
         Box::new(Self {
             config,
@@ -228,6 +233,10 @@ impl Entry {
             return Some(Err(error));
         }
 
+        if member.is_unwanted {
+            self.must_close = true;
+            self.must_delete = true;
+        }
         if let Some(state) = member.unsaved_state.take() {
             self.change_record(member.id, stored, io, |record| record.final_state = state);
         }
@@ -356,7 +365,12 @@ impl Table {
         // The catalogue applies this host's departure before anything that the new replica proposes.
         let has_left =
             |entry: &Entry| matches!(entry.stage, Stage::Leaving) && entry.deletions.is_empty();
-        if self.entries.get(&id).is_some_and(|entry| !has_left(entry)) {
+        if self.has_opened(id) {
+            return Err(Error::Config(format!(
+                "this host opens the group `{name}` by itself, because `Runtime::create_group` was \
+                 called for it; use `Runtime::handle`"
+            )));
+        } else if self.entries.get(&id).is_some_and(|entry| !has_left(entry)) {
             let reason =
                 format!("the group `{name}` is being deleted; open it when that has ended");
             return Err(Error::Config(reason));

@@ -18,7 +18,7 @@ use super::{
     table::Table,
 };
 use crate::{
-    Result,
+    GroupConfig, Result,
     boundary::contain,
     engine::{Level, Queue, host::repair::damaged_server::blank_disk},
     error::loading_panicked,
@@ -201,6 +201,7 @@ impl Table {
         let recorded = self.stored.get(&id).and_then(|stored| stored.record.as_ref()?.timeouts);
         let timeouts = io.shared.configured.record(recorded, group.node());
 
+        let GroupConfig { is_placed, idles, .. } = entry.config;
         entry.update(id, [boot], io);
         entry.change_record(id, &mut self.stored, io, |record| {
             group.expect_state(&record.final_state);
@@ -211,6 +212,8 @@ impl Table {
             record.is_blank = group.node().configuration_in_force_ref().is_blank();
             record.predecessors = predecessors;
             record.timeouts = Some(timeouts);
+            record.is_placed = is_placed;
+            record.idles = idles;
             if let Some(recovered) = &mut record.recovered {
                 recovered.progress = Progress::Accepted;
             }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use raft_core::{GroupId, Incarnation, Instant, Lifecycle, NodeId, Term, rsm::Adoption};
 
 use super::{
-    Io, crowding::Pace, dormant::SeedResult, entrance::Entrance, idle::Idling,
+    Io, crowding::Pace, dormant::SeedResult, entrance::Entrance, idle::Idling, leaders::Ambition,
     learners::KnownLearners, record::Record, restore::Restaging,
 };
 use crate::{
@@ -37,7 +37,8 @@ pub(super) struct Member {
     pub(super) restaging: Restaging,
     pub(super) idling: Idling,
     pub(super) pace: Pace,
-    is_retiring: bool,
+    pub(super) ambition: Ambition,
+    pub(super) is_retiring: bool,
     /// Whether the replica had data when it was opened.
     was_stored: bool,
     /// The number of groups with which the node shares the budget for its log.
@@ -54,6 +55,8 @@ pub(super) struct Member {
     /// Whether the findings of comparisons may differ from the saved ones.
     pub(super) has_unsaved_findings: bool,
     pub(super) is_given_up: bool,
+    /// Whether the host has opened this empty replica for an order that has since been withdrawn.
+    pub(super) is_unwanted: bool,
     /// Whether the replica or its row in the catalogue has changed since they were last compared.
     pub(super) must_check_row: bool,
     /// On a leader, the latest replica that has claimed a role on each host, with its probe.
@@ -90,6 +93,7 @@ impl Member {
             seed: Some(seed),
             restaging: Restaging::Idle,
             pace: Pace::default(),
+            ambition: Ambition::Undecided,
             config,
             channel,
             replica,
@@ -101,6 +105,7 @@ impl Member {
             unsaved_state: None,
             has_unsaved_findings: false,
             is_given_up: false,
+            is_unwanted: false,
             must_check_row: true,
             probes: BTreeMap::new(),
             learners: record.map(|record| record.learners.clone()).unwrap_or_default(),
@@ -160,6 +165,7 @@ impl Member {
             .group
             .limit_cache(io.disk.cache_bytes / u64::from(io.shared.open_count.max(1)));
         self.update_row(io)?;
+        self.advance_ambition(io);
         self.advance_idling(io);
         self.notify_handle(io);
         Ok(())

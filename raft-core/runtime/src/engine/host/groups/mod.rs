@@ -10,14 +10,16 @@
 //! | `record` | the engine's durable data about a replica |
 //! | `recovered`, `stopped` | a replica that has been recovered from a lost majority |
 //! | `registrar`, `rows` | reading the catalogue, and keeping it in agreement with the replicas |
-//! | `catalogue_commands`, `catalogue_reports` | an operator's requests about all groups |
+//! | `catalogue_commands`, `catalogue_orders`, `catalogue_reports` | an operator's requests about all groups |
 //! | `entrance`, `joining`, `rounds` | how an empty replica creates its group, or is added to it |
+//! | `placed` | the replicas that the host opens by itself |
 //! | `types` | comparing the types of an empty replica with those of the others |
 //! | `learners` | recognising a replica that was removed while it joined |
 //! | `removal` | stopping the replicas of a host that has been removed |
 //! | `restore` | the groups of a restored archive, until they have been created |
 //! | `idle`, `liveness`, `wakes` | stopping and restarting the timers of groups with nothing to do |
 //! | `timekeeping` | waking idle leaders in turn, so that their logs record replicated time |
+//! | `leaders` | returning the leadership of a group to the host that is to have it |
 //! | `crowding` | sending and expecting fewer heartbeats while many groups are awake |
 //! | `comparison` | the host's part in comparing the replicas of a group |
 //! | `log` | reading the shared log, and removing files |
@@ -26,6 +28,7 @@
 
 mod all;
 pub(super) mod catalogue_commands;
+mod catalogue_orders;
 mod catalogue_reports;
 mod comparison;
 mod crowding;
@@ -34,12 +37,14 @@ mod dormant;
 mod entrance;
 mod idle;
 mod joining;
+mod leaders;
 mod learners;
 mod lifecycle;
 mod liveness;
 mod loading;
 mod log;
 mod member;
+mod placed;
 mod record;
 mod recovered;
 mod registrar;
@@ -62,9 +67,10 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 pub(crate) use self::dormant::NewReplica;
+pub use self::placed::UnopenedMachine;
 pub(super) use self::{
     all::Groups,
-    dispatch::{Dispatch, HostState, HostTask},
+    dispatch::{Dispatch, HostState, HostTask, decline},
     log::NamedDone,
 };
 use self::{
@@ -97,7 +103,7 @@ use super::{
 use crate::{
     GroupStatus, Result,
     engine::{
-        GroupObservers, Level, ServerSettings, Settings,
+        GroupMachines, GroupObservers, Level, ServerSettings, Settings,
         catalogue::{Catalogue, Change, SharedCatalogue},
         client::{ReplicaNews, ReplicaRequest},
         network::{
@@ -147,6 +153,11 @@ struct Shared {
     is_removed: bool,
     /// Whether the group of the hosts has adopted the rules, which shows that every host knows them.
     hosts_have_rules: bool,
+    /// The application version that the group of the hosts had applied at the start of the turn.
+    hosts_version: u32,
+    /// The newest version of that group that all hosts can run, if they are all connected.
+    common_version: Option<u32>,
+    machines: Option<GroupMachines>,
     configured: ConfiguredForGroups,
     observers: Option<GroupObservers>,
     directory: GroupDirectory,
@@ -277,6 +288,9 @@ impl NamedGroups {
             crowded_above: server.crowded_above,
             is_removed: false,
             hosts_have_rules: false,
+            hosts_version: 0,
+            common_version: None,
+            machines: server.group_machines.clone(),
             is_repaired: storage.has_damaged_files()?,
             configured: ConfiguredForGroups::new(server),
             observers: server.group_observers.clone(),
@@ -287,7 +301,12 @@ impl NamedGroups {
             random,
             unix_ms,
         };
-        Ok(Self { table: Table::new(storage)?, shared })
+
+        let mut table = Table::new(storage)?;
+        if let Some(machines) = &shared.machines {
+            table.open_stored(machines, server.id);
+        }
+        Ok(Self { table, shared })
     }
 
     /// Forgets the stored replicas, because the host has found its directory corrupt at its start.
@@ -360,6 +379,16 @@ impl NamedGroups {
         let lost = "are lost; open them to rebuild them, or give them up with `Runtime::delete`";
         let faulty = "have failed or diverged; the host's log has the cause";
         describe(&self.table.lost, lost).into_iter().chain(describe(&self.table.faulty, faulty))
+    }
+
+    /// Returns whether this host has a replica of the group `name` that is open and is not being deleted.
+    pub(super) fn has_opened(&self, name: &str) -> bool {
+        self.table.has_opened(group_id(name))
+    }
+
+    /// Returns whether an operator prefers the host `me` as a leader.
+    pub(super) fn is_preferred(&self, me: NodeId) -> bool {
+        self.read_catalogue(|catalogue| catalogue.preference().hosts.contains(&me)) == Some(true)
     }
 
     pub(in crate::engine) fn list(&self) -> Vec<GroupStatus> {

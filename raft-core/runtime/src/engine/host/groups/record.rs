@@ -52,6 +52,10 @@ pub(super) struct Record {
     /// The terms on which the group adopts the rules, if this replica has created it with them.
     pub(super) founding: Option<Adoption>,
     pub(super) conflict: Option<Conflict>,
+    /// Whether the host has opened the replica by itself, and does so again at its next start.
+    pub(super) is_placed: bool,
+    /// Whether the replica was opened without `GroupConfig::never_idle`.
+    pub(super) idles: bool,
 }
 
 impl Record {

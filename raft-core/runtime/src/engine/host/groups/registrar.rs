@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raft_core::{GroupId, Instant, Node, NodeId, Role};
+use raft_core::{GroupId, Instant, LogIndex, Node, NodeId, Role};
 use rand::{Rng, RngExt};
 
 use crate::engine::catalogue::{Batch, Catalogue, Change, Row, SharedCatalogue};
@@ -41,6 +41,8 @@ impl Topic {
             Change::Delete(_) => Self::Deletion,
             Change::Reserve { .. } | Change::Lose(_) => Self::Discovery,
             Change::Create { .. }
+            | Change::Offer { .. }
+            | Change::Excuse(_)
             | Change::Enter { .. }
             | Change::Settle(_)
             | Change::Withdraw(_)
@@ -72,6 +74,8 @@ pub(super) struct Registrar {
     pending: Option<PendingBatch>,
     /// The state when this host last read the catalogue.
     registration: Registration,
+    /// The index of the preference when this host last read the catalogue.
+    preferred_at: LogIndex,
 }
 
 /// The changes of the catalogue since the host last read it.
@@ -81,6 +85,8 @@ pub(super) struct News {
     pub(super) groups: BTreeSet<GroupId>,
     /// Whether something has changed that concerns every replica.
     pub(super) concerns_all: bool,
+    /// Whether an operator has stated the preferred hosts.
+    pub(super) has_preference: bool,
 }
 
 impl Registrar {
@@ -91,6 +97,7 @@ impl Registrar {
             queued: BTreeMap::new(),
             pending: None,
             registration: Registration::default(),
+            preferred_at: LogIndex::ZERO,
         }
     }
 
@@ -161,11 +168,15 @@ impl Registrar {
         }
         news.groups.append(&mut self.catalogue.take_changed());
 
-        let registration = self.read(|catalogue| Registration {
-            has_this_host: catalogue.has_registered(me),
-            has_all_hosts: catalogue.is_complete(),
+        let (registration, preferred_at) = self.read(|catalogue| {
+            let has_this_host = catalogue.has_registered(me);
+            let has_all_hosts = catalogue.is_complete();
+            (Registration { has_this_host, has_all_hosts }, catalogue.preference().index)
         });
-        news.concerns_all = self.mode != earlier || registration != self.registration;
+        news.has_preference = preferred_at != self.preferred_at;
+        news.concerns_all =
+            self.mode != earlier || registration != self.registration || news.has_preference;
+        self.preferred_at = preferred_at;
         self.registration = registration;
         news
     }

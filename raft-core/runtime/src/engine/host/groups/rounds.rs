@@ -1,4 +1,4 @@
-//! The timer of an empty replica that repeats its requests.
+//! The timer of a replica that repeats its requests.
 
 use raft_core::{Instant, Options};
 
@@ -27,6 +27,11 @@ impl Rounds {
         self.next_at = now.plus(options.election_min_ns.saturating_mul(backoff));
         self.count = self.count.saturating_add(1);
         true
+    }
+
+    /// Returns the number of rounds that have begun.
+    pub(super) const fn count(&self) -> u32 {
+        self.count
     }
 
     pub(super) const fn is_time_to_warn(&self) -> bool {

@@ -7,6 +7,7 @@ use raft_core::{ClusterId, GroupId, Incarnation, NodeId, Role};
 use super::{
     Io,
     entrance::Entrance,
+    leaders::Ambition,
     member::Member,
     record::Record,
     recovered::unconverted,
@@ -14,7 +15,7 @@ use super::{
     table::Table,
 };
 use crate::{
-    Error, Result,
+    Error, GroupConfig, Result,
     engine::{
         Defence, Level,
         catalogue::{Change, Holder, Row},
@@ -58,6 +59,9 @@ impl Table {
             if let Some(member) = self.touch_member(id) {
                 member.must_check_row = true;
                 member.restart_application(io);
+                if news.has_preference {
+                    member.ambition = Ambition::Undecided;
+                }
             }
             if io.shared.registrar.mode == Mode::Current {
                 let row = io.shared.registrar.row(id);
@@ -133,14 +137,28 @@ impl Table {
         }
     }
 
+    /// Opens the group `id` if the cluster needs a replica here, or asks the application to do so.
     pub(super) fn update_wanted(&mut self, id: GroupId, row: Option<&Row>, io: &Io<'_>) {
         let me = io.hosts.id();
-        let is_planned = row.is_some_and(|row| row.plans_with(me).next().is_some());
-        if row.is_none_or(|row| row.is_live() && !row.holders.contains_key(&me)) {
+        let is_planned =
+            row.is_some_and(|row| row.plans_with(me).next().is_some() || row.awaited.contains(&me));
+        if !is_planned && row.is_none_or(|row| row.is_live() && !row.holders.contains_key(&me)) {
             self.displaced.remove(&id);
         }
 
-        let is_needed = self.lost.contains_key(&id)
+        let is_expected = row.is_some_and(|row| row.expects(me))
+            && !(io.shared.is_removed || self.is_retiring())
+            && !self.entries.contains_key(&id);
+        if is_expected
+            && let Some(machines) = &io.shared.machines
+            && let Some(Row { name, placement: Some(placement), .. }) = row
+        {
+            self.open_placed(id, GroupConfig::placed(name, placement.idles), machines, me);
+            return;
+        }
+
+        let is_needed = is_expected
+            || self.lost.contains_key(&id)
             || self.invited.contains_key(&id)
             || !io.shared.is_removed && self.suspended.contains(&id)
             || is_planned && self.displaced.contains(&id);
@@ -178,10 +196,13 @@ pub(super) fn given_up(name: &str) -> Error {
     ))
 }
 
+/// Returns the groups of which `host` has a replica, or is to open one.
 fn held_by(host: NodeId, io: &Io<'_>) -> BTreeSet<GroupId> {
     io.shared.registrar.read(|catalogue| {
         let rows = catalogue.rows().iter();
-        rows.filter(|(_, row)| row.holders.contains_key(&host)).map(|(id, _)| *id).collect()
+        rows.filter(|(_, row)| row.holders.contains_key(&host) || row.expects(host))
+            .map(|(id, _)| *id)
+            .collect()
     })
 }
 

@@ -34,7 +34,7 @@ const RETIRE_MIN_NS: u64 = 2_000_000_000;
 /// - `faulty` and `behind` describe the latest turn, and exclude each other. Only `faulty` outlasts
 ///   the entry.
 /// - `displaced` and `suspended` record why a replica was closed, and end when it is opened again.
-/// - [`Table::update_wanted`] derives `wanted` from `lost`, `invited`, `displaced` and `suspended`.
+/// - [`Table::update_wanted`] derives `wanted` from the row, `lost`, `invited`, `displaced` and `suspended`.
 #[derive(Default)]
 pub(super) struct Table {
     /// The replicas that are open, or are being opened, closed or deleted.
@@ -59,6 +59,9 @@ pub(super) struct Table {
     pub(super) wanted: BTreeMap<GroupId, String>,
     /// The callers that wait until `wanted` has a group.
     pub(super) waiting_callers: Vec<Reply<Vec<String>>>,
+    /// The replicas that the host has opened by itself and that have failed, until `reopen_at`.
+    pub(super) to_reopen: BTreeSet<GroupId>,
+    pub(super) reopen_at: Option<Instant>,
     pub(super) to_load: VecDeque<GroupId>,
     /// The replicas that wait for the catalogue before they are loaded.
     pub(super) to_load_later: BTreeSet<GroupId>,
@@ -141,6 +144,15 @@ impl Table {
         self.entries.get(&id)?.member()
     }
 
+    /// Returns whether the replica `id` is open or is being opened, and is not being deleted.
+    pub(super) fn has_opened(&self, id: GroupId) -> bool {
+        self.entries.get(&id).is_some_and(|entry| !entry.must_delete)
+    }
+
+    pub(super) const fn is_retiring(&self) -> bool {
+        self.retirement.is_some()
+    }
+
     pub(super) fn list(&self) -> Vec<GroupStatus> {
         let stored =
             self.stored.iter().filter_map(|(id, stored)| Some((id, &stored.record.as_ref()?.name)));
@@ -179,7 +191,12 @@ impl Table {
     }
 
     pub(super) fn on_request(&mut self, id: GroupId, request: ReplicaRequest) {
-        let Some(entry) = self.touch(id) else { return };
+        let Some(entry) = self.touch(id) else {
+            if let ReplicaRequest::Lead(reply) = request {
+                complete(reply, Err(Error::NotAServer));
+            }
+            return;
+        };
         match request {
             ReplicaRequest::Serve => entry.has_requests = true,
             ReplicaRequest::Lead(reply) => entry.leadership.wait(reply),
@@ -229,6 +246,7 @@ impl Table {
         for id in mem::take(&mut self.ready) {
             self.run_entry(id, io);
         }
+        self.reopen_failed(io);
         self.start_loading(io);
         io.start_clearing();
         self.report_wanted();
@@ -279,6 +297,9 @@ impl Table {
 
         if let Some(retirement) = &mut self.retirement {
             retirement.closing.remove(&id);
+        }
+        if entry.config.is_placed && result.is_err() {
+            self.plan_reopening(id, io);
         }
         if let Some(channel) = entry.channel {
             io.shared.news.push((channel, ReplicaNews::Closed(result)));

@@ -5,13 +5,18 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{Instant, LogPosition, Node, NodeId, Role, client::protocol::Book, rsm::Adoption};
+use raft_core::{
+    GroupId, Instant, LogPosition, Node, NodeId, Role, client::protocol::Book, rsm::Adoption,
+};
 
 use super::host_record::HostRecord;
-use crate::engine::{
-    catalogue::{Batch, Catalogue, Update},
-    group::Group,
-    host::groups::Groups,
+use crate::{
+    engine::{
+        catalogue::{Batch, Catalogue, Update},
+        group::Group,
+        host::groups::Groups,
+    },
+    replicated::CATALOGUE_VERSION,
 };
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,6 +24,8 @@ enum Subject {
     Addresses,
     /// The batch of changes to the catalogue from this host.
     Batch(NodeId),
+    Placement(GroupId),
+    Preference,
 }
 
 #[derive(Default)]
@@ -98,7 +105,7 @@ impl Proposals {
         let must_begin = named.archive_id().is_none()
             && named.read_catalogue(Catalogue::is_complete) != Some(true);
         let main = &mut groups.main;
-        let is_proposed = main.raise_initial_version(now)
+        let is_proposed = main.raise_version(now, CATALOGUE_VERSION)
             && (!must_begin || propose_update(now, main.group.as_mut(), &Update::Begin));
 
         self.record(Subject::Addresses, main.node());
@@ -123,6 +130,23 @@ impl Proposals {
             && !self.is_pending(subject, main.node())
             && propose_update(now, main, &Update::Batch { batch, hosts })
         {
+            self.record(subject, main.node());
+        }
+    }
+
+    /// On the leader, proposes an `update` that an operator's command needs. The operator repeats the command
+    /// until it has taken effect.
+    pub(in crate::engine::host) fn propose_order(
+        &mut self,
+        now: Instant,
+        main: &mut dyn Group,
+        update: &Update,
+    ) {
+        let subject = match update {
+            Update::Place { id, .. } => Subject::Placement(*id),
+            _ => Subject::Preference,
+        };
+        if !self.is_pending(subject, main.node()) && propose_update(now, main, update) {
             self.record(subject, main.node());
         }
     }

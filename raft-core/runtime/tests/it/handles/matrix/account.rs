@@ -36,7 +36,7 @@ pub(super) trait Form:
     fn open(host: &Runtime, group: GroupConfig, database: &Database) -> Result<Handle<Self>>;
 
     /// Returns the state machine that the methods of `Maintenance` take.
-    fn for_maintenance(database: &Database) -> impl Format + Send + 'static;
+    fn for_maintenance(database: &Database) -> impl Format + Replicated + Send;
 }
 
 impl<const VERSION: u32> Form for Account<VERSION> {
@@ -52,7 +52,7 @@ impl<const VERSION: u32> Form for Account<VERSION> {
         host.group(group, Self::default())
     }
 
-    fn for_maintenance(_: &Database) -> impl Format + Send + 'static {
+    fn for_maintenance(_: &Database) -> impl Format + Replicated + Send {
         Serde(Self::default())
     }
 }
@@ -184,7 +184,7 @@ impl<const VERSION: u32> Form for OnDisk<Transaction<VERSION>> {
         host.group_on_disk(group, database.begin())
     }
 
-    fn for_maintenance(database: &Database) -> impl Format + Send + 'static {
+    fn for_maintenance(database: &Database) -> impl Format + Replicated + Send {
         Self::new(database.begin())
     }
 }

@@ -9,10 +9,12 @@
 //! | `layout` | the hosts and roles that the operator wants for a group |
 //! | `handles` | opening and closing the groups in each process |
 //! | `changes`, `operator_call` | learners, moves, deletion and re-creation |
+//! | `tenant`, `finale` | a group of `Runtime::create_group`, and a preferred host |
 //! | `losses` | the losses that a group tolerates |
 //! | `steps`, `history`, `idling`, `trial` | the oracles, in addition to the ledgers |
 
 mod changes;
+mod finale;
 mod handles;
 mod history;
 mod idling;
@@ -21,6 +23,7 @@ mod losses;
 mod operator_call;
 mod overdue;
 mod steps;
+mod tenant;
 mod trial;
 mod view;
 
@@ -32,14 +35,17 @@ use raft_core::{ClusterId, ConfigAction, Configuration, Incarnation, LogIndex, N
 pub(super) use self::{
     changes::Stage,
     handles::{GroupClients, Opening},
+    tenant::tenant_machines,
     view::GroupView,
 };
 use self::{
+    finale::Finale,
     history::KnownReplica,
     idling::Observed,
     layout::{Layout, Pool},
     operator_call::OperatorCall,
     steps::{Checker, Followed},
+    tenant::Tenant,
     trial::Trial,
 };
 use super::{World, clients::Caller, operator::removes, tasks::Duty, view::ClusterView};
@@ -71,6 +77,8 @@ const ON_DISK: u64 = 2;
 const OPERATION_ONE_IN: u64 = 16;
 /// One in this many inspections begins a longer procedure.
 const CHANGE_ONE_IN: u64 = 12;
+/// One in this many inspections creates or uses the group of `Runtime::create_group`.
+const TENANT_ONE_IN: u64 = 4;
 
 /// The named groups of a run, if it has any.
 #[derive(Default)]
@@ -85,7 +93,9 @@ pub(super) struct Groups {
     pub(super) spares_hosts: bool,
     /// Whether the clients of the groups must stop.
     has_healed: Rc<Cell<bool>>,
+    tenant: Tenant,
     trial: Trial,
+    finale: Finale,
 }
 
 struct Group {
@@ -164,9 +174,9 @@ impl Group {
 }
 
 impl Groups {
-    /// Returns whether the operator is moving, extending or deleting a group.
+    /// Returns whether the operator is creating, moving, extending or deleting a group.
     pub(super) fn is_any_changing(&self) -> bool {
-        self.all.iter().any(|group| group.stage != Stage::Serving)
+        self.tenant.is_busy() || self.all.iter().any(|group| group.stage != Stage::Serving)
     }
 
     pub(super) fn new<A: Application>(
@@ -352,8 +362,16 @@ impl<'a, A: Application> World<'a, A> {
         self.groups.has_healed.set(!self.phases.is_in(Phase::Chaos));
         (0..self.groups.all.len()).for_each(|group| self.inspect_group(group));
 
+        if matches!(self.groups.trial, Trial::Passed) {
+            return self.advance_finale();
+        }
+
+        let is_healed = !self.phases.is_in(Phase::Chaos);
+        let word = self.fates.choose(CHOOSE_TRIAL, self.now(), u64::MAX);
+        self.advance_tenant(!is_healed && word.is_multiple_of(TENANT_ONE_IN), is_healed);
+
         match self.phases.current() {
-            Some(Phase::Quiesce) => self.advance_trial(),
+            Some(Phase::Quiesce) if self.groups.tenant.is_gone() => self.advance_trial(),
             Some(Phase::Chaos) if !self.sizes.is_calm => self.disturb_groups(),
             _ => {}
         }

@@ -11,7 +11,7 @@ use raft_core::Term;
 
 use super::{
     super::{World, partitions::links_of},
-    CHOOSE_TRIAL, Duty, GROUPS, Groups,
+    CHOOSE_TRIAL, Duty, Finale, GROUPS, Groups,
 };
 use crate::{
     oracle::{Phase, groups::Awakening},
@@ -82,9 +82,9 @@ impl Groups {
         }
     }
 
-    /// Returns whether the trial is over, or the run has no named groups.
+    /// Returns whether the trial and the finale are over, or the run has no named groups.
     pub(in crate::runtime::world) const fn have_passed(&self) -> bool {
-        self.is_empty() || matches!(self.trial, Trial::Passed)
+        self.is_empty() || matches!(self.finale, Finale::Passed)
     }
 }
 

@@ -11,10 +11,13 @@ use crate::{
         Start,
         catalogue::{Catalogue, Change, Phase, Plan, Row},
         host::{
-            groups::{Io, member::Member, types::Verdicts},
+            groups::{
+                Io, catalogue_reports::Survey, leaders::Ambition, member::Member, types::Verdicts,
+            },
             lifecycle::leader_proposals::founding,
         },
     },
+    replicated::HOSTS_VERSION,
     schema,
     store::Seed,
 };
@@ -25,7 +28,9 @@ impl Member {
         let row = io.shared.registrar.row(self.id);
         let voters = || io.hosts.configuration_in_force_ref().voters().to_vec();
         let proposed = || Some(row.as_ref()?.members_listed_with(io.hosts.id())?.to_vec());
-        let mut members = self.config.members.clone().or_else(proposed).unwrap_or_else(voters);
+        let placed = || Some(row.as_ref()?.placement.as_ref()?.members.clone());
+        let listed = self.config.members.clone().or_else(placed).or_else(proposed);
+        let mut members = listed.unwrap_or_else(voters);
         members.sort_unstable();
 
         // The reservation may have been deleted since the replica was opened.
@@ -92,10 +97,19 @@ impl Member {
             self.ask_for_schemas(&self.hosts_to_compare(row, io), io);
         }
 
-        // The removal of a host can end the wait without any change of the catalogue.
-        if !is_offered && (is_possible || is_new_round) {
-            let name = self.config.name.clone();
-            io.shared.registrar.submit(self.id, Change::Create { name, incarnation, plan });
+        let change = match row {
+            Some(row) if is_offered => excuse(row, &plan, io),
+            Some(&Row { generation, .. }) if self.config.is_placed => {
+                Some(Change::Offer { generation, incarnation, plan })
+            }
+            // The removal of a host can end the wait without any change of the catalogue.
+            _ if is_possible || is_new_round => {
+                Some(Change::Create { name: self.config.name.clone(), incarnation, plan })
+            }
+            _ => None,
+        };
+        if let Some(change) = change {
+            io.shared.registrar.submit(self.id, change);
         }
         Ok(())
     }
@@ -108,9 +122,8 @@ impl Member {
         io: &mut Io<'_>,
     ) -> Result<()> {
         let failed = |reason: String| Error::Halted(format!("cannot create the group: {reason}"));
-        // Without a list, the group's id selects the first leader, which spreads the leaders evenly.
-        let by_id = members.get(self.id.0 as usize % members.len().max(1)).map(|(node, _)| *node);
-        let first = self.config.members.as_ref().map_or(by_id, |list| list.first().copied());
+        let first = self.intended_leader(members.iter().map(|(node, _)| *node).collect(), io);
+        self.ambition = Ambition::None;
         let members =
             Configuration::with_lives(members).map_err(|error| failed(error.to_string()))?;
 
@@ -140,6 +153,17 @@ impl Member {
         }
         Ok(())
     }
+}
+
+/// Returns the change that creates the group of `row` without the members that are down, if the others suffice.
+fn excuse(row: &Row, plan: &Plan, io: &Io<'_>) -> Option<Change> {
+    let survey = Survey { node: io.hosts, peers: io.peers };
+    let absent: Vec<_> =
+        plan.members.iter().copied().filter(|host| survey.is_down(*host)).collect();
+
+    let is_possible = io.shared.hosts_version >= HOSTS_VERSION
+        && row.initial_members(io.hosts.id(), &absent).is_some();
+    is_possible.then_some(Change::Excuse(absent))
 }
 
 fn may_be_lost(name: &str) -> Error {

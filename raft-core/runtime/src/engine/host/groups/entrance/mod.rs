@@ -2,7 +2,7 @@
 //!
 //! | the group's row | the replica |
 //! |---|---|
-//! | is missing or `Creating` | offers itself to the catalogue, if it is to be an initial member |
+//! | is missing or `Creating` | offers itself to the catalogue if it is to be an initial member, and excuses the others that are down |
 //! | names it as an initial member | bootstraps the group |
 //! | has no initial members, and a candidate asks this replica | enters the row, and votes |
 //! | is `Live` otherwise | gets an invitation from the leader, enters the row, and claims a role |
@@ -150,6 +150,13 @@ impl Member {
         let me = io.hosts.id();
         let incarnation = self.replica.incarnation();
         let row = io.shared.registrar.row(self.id);
+        if self.config.is_placed && !row.as_ref().is_some_and(|row| row.expects(me)) {
+            // The row decides about a replica that it lists.
+            self.is_unwanted = io.shared.registrar.mode == Mode::Current
+                && row.is_none_or(|row| !row.holders.contains_key(&me));
+            self.pause_application();
+            return Ok(());
+        }
 
         if let Entrance::Outside(application) = &mut self.entrance
             && let Some(row) = row.as_ref().filter(|row| row.is_live())

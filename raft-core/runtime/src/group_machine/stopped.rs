@@ -1,7 +1,5 @@
 //! State machines without their types, so that most of maintenance is compiled only once.
 
-use std::fmt;
-
 use raft_core::{LogIndex, SnapshotMeta, rsm::Format};
 
 use super::capture::{WriteSnapshot, capture};
@@ -11,29 +9,8 @@ use crate::{
     store::{BackupData, Stopped},
 };
 
-/// The state machine of one named group for [`Maintenance`](super::Maintenance), whatever its type.
-pub struct GroupMachine(pub(super) Box<dyn AnyMachine>);
-
-impl GroupMachine {
-    /// Wraps a state machine like the one that [`Maintenance::backup`](super::Maintenance::backup)
-    /// takes.
-    pub fn new<F: Format + Send + 'static>(machine: F) -> Self {
-        Self(Box::new(machine))
-    }
-
-    pub(crate) fn is_on_disk(&self) -> bool {
-        self.0.is_on_disk()
-    }
-}
-
-impl fmt::Debug for GroupMachine {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GroupMachine").finish_non_exhaustive()
-    }
-}
-
 /// The steps of maintenance that depend on the type of a state machine.
-pub(super) trait AnyMachine: Send {
+pub(crate) trait AnyMachine: Send {
     fn is_on_disk(&self) -> bool;
 
     /// Calls [`capture`] with this state machine. The caller must have a large stack.

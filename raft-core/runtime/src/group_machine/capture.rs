@@ -15,10 +15,10 @@ use crate::{
 };
 
 /// The serialized form of a state.
-pub(super) type Pieces<'a> = &'a mut dyn Iterator<Item = Bytes>;
+pub(crate) type Pieces<'a> = &'a mut dyn Iterator<Item = Bytes>;
 
 /// Stores a snapshot of a node, and returns its complete metadata.
-pub(super) type WriteSnapshot<'a> =
+pub(crate) type WriteSnapshot<'a> =
     &'a mut dyn FnMut(&Stopped<'_>, SnapshotMeta, Pieces<'_>) -> Result<SnapshotMeta>;
 
 /// Applies the whole log of `node`, and passes the state to `write` as a snapshot for `index`.
