@@ -52,6 +52,7 @@ mod console;
 #[doc(hidden)]
 pub mod engine;
 mod error;
+mod group_machine;
 mod handle;
 #[cfg(feature = "io")]
 mod log;
@@ -81,6 +82,7 @@ pub use config::{
 pub use console::{AdminCommand, Console, MemberChange};
 pub use engine::Observer;
 pub use error::{Error, Result};
+pub use group_machine::GroupMachine;
 pub use handle::{
     Admin, AppliedCommands, Backup, Emits, Feed, Handle, Leadership, Runtime, ServerStatus,
     Session, SharedSession, Watch,
@@ -88,9 +90,7 @@ pub use handle::{
 #[cfg(feature = "io")]
 pub use log::{LogFormat, LogLevel, log_to_stderr, log_to_stderr_as, log_to_stderr_at};
 #[cfg(feature = "io")]
-pub use maintenance::{
-    GroupMachine, GroupsBackup, GroupsRecovery, Maintenance, Recovery, Restored, Survivor,
-};
+pub use maintenance::{GroupsBackup, GroupsRecovery, Maintenance, Recovery, Restored, Survivor};
 #[cfg(feature = "redb")]
 pub use on_disk::DiskKv;
 pub use on_disk::{DiskMachine, DiskResult, OnDisk};
@@ -99,7 +99,7 @@ pub use raft_core::{
     client::{Never, SessionEnd},
     rsm::{
         Applying, DatabaseError, Encoding, EventId, Format, Gap, Limits, Machine, Plain, Position,
-        Scope, SessionId, StateDigest, machines,
+        Scope, Serde, SessionId, StateDigest, machines,
     },
 };
 #[cfg(feature = "io")]

@@ -18,7 +18,7 @@ mod replica;
 mod saves;
 mod services;
 
-pub use self::clocks::WallClock;
+pub use self::{clocks::WallClock, groups::UnopenedMachine};
 pub(super) use self::{
     coordinator::Host,
     groups::NamedGroups,

@@ -272,6 +272,8 @@ pub(in crate::engine) enum Control {
     Forbidden(String),
     /// A step in the repair of corrupt entries.
     Entries(EntriesFrame),
+    /// Follows the response to a request for a named group that the sender's copy of the catalogue lacks.
+    Unlisted,
     /// Asks a peer for a [`Control::Clock`].
     AskClock,
     /// The sender's wall clock, in milliseconds since 1970.
