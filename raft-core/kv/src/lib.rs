@@ -4,14 +4,12 @@
 //! use the same state machine, client and lock as the program `kv`.
 
 pub mod api;
-pub mod backup;
 pub mod children;
 pub mod client;
 pub mod commands;
 pub mod demo;
 pub mod disk_faults;
 mod error;
-mod event_id;
 mod http;
 mod json;
 pub mod machine;
@@ -19,6 +17,5 @@ mod quota;
 mod recorder;
 pub mod server;
 pub mod settings;
-mod store;
 pub mod tls;
 mod unique_fields;

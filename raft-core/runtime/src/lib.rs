@@ -30,6 +30,7 @@ struct Readme;
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/build/tutorial.md")]
 #[doc = include_str!("../../../docs/build/upgrades.md")]
+#[doc = include_str!("../../../docs/build/services.md")]
 struct Tutorial;
 
 /// Runs the examples in the pages on many groups as doctests.
@@ -51,6 +52,7 @@ mod console;
 #[doc(hidden)]
 pub mod engine;
 mod error;
+mod group_machine;
 mod handle;
 #[cfg(feature = "io")]
 mod log;
@@ -80,15 +82,15 @@ pub use config::{
 pub use console::{AdminCommand, Console, MemberChange};
 pub use engine::Observer;
 pub use error::{Error, Result};
+pub use group_machine::GroupMachine;
 pub use handle::{
-    Admin, AppliedCommands, Backup, Handle, Leadership, Runtime, ServerStatus, Session, Watch,
+    Admin, AppliedCommands, Backup, Emits, Feed, Handle, Leadership, Runtime, ServerStatus,
+    Session, SharedSession, Watch,
 };
 #[cfg(feature = "io")]
 pub use log::{LogFormat, LogLevel, log_to_stderr, log_to_stderr_as, log_to_stderr_at};
 #[cfg(feature = "io")]
-pub use maintenance::{
-    GroupMachine, GroupsBackup, GroupsRecovery, Maintenance, Recovery, Restored, Survivor,
-};
+pub use maintenance::{GroupsBackup, GroupsRecovery, Maintenance, Recovery, Restored, Survivor};
 #[cfg(feature = "redb")]
 pub use on_disk::DiskKv;
 pub use on_disk::{DiskMachine, DiskResult, OnDisk};
@@ -96,8 +98,8 @@ pub use raft_core::{
     self, ConfigAction, ConfigChange, LogIndex, NodeId, ReadLevel, Role, Term,
     client::{Never, SessionEnd},
     rsm::{
-        Applying, DatabaseError, Encoding, Format, Limits, Machine, Plain, Scope, SessionId,
-        StateDigest, machines,
+        Applying, DatabaseError, Encoding, EventId, Format, Gap, Limits, Machine, Plain, Position,
+        Scope, Serde, SessionId, StateDigest, machines,
     },
 };
 #[cfg(feature = "io")]

@@ -163,6 +163,8 @@ defects! {
     GroupCreatedTwice, NothingLost, "group created again without a deletion";
     ReplicaVanished, NothingLost, "replica deleted without a request";
     TwoGenerationsServe, Linearizable, "two generations of a group serve";
+    GroupMisreported, StatusAccuracy, "existence of a group reported wrongly";
+    LeadershipNotReturned, Converges, "preferred host does not lead its group";
     LearnerPromoted, MembershipRoleSafety, "learner of a group promoted without a request";
     OutdatedAppendAccepted, TermRespected, "append of an old term accepted";
     OutdatedRequestGranted, TermRespected, "vote request of an old term granted";
@@ -183,6 +185,9 @@ defects! {
     ConfigurationNotStored, ConfigurationSafety, "voters differ from the log";
     ThreadUsed, Pure, "work on another thread";
     IndexRepeated, Sessions, "two calls of the state machine share an index";
+    KeyForgotten, IdempotencyKeys, "repetition with an idempotency key not recognised";
+    FeedWrong, FeedComplete, "feed skips or repeats an event";
+    CalendarJumps, CalendarTime, "calendar time ran backwards or ahead of the majority";
     WrongFirstBoot, DriverStorage, "wrong boot from an empty disk";
     ReportedWriteLost, DriverStorage, "reported write lost";
     WriteTorn, DriverStorage, "write not atomic";

@@ -1,15 +1,16 @@
-//! Requests that need no session, because they can be repeated safely: reads and administration.
+//! Requests that need no session, because they can be repeated safely: reads, keyed writes and
+//! administration.
 //!
 //! The core's client routes, retries and times out each request. This module only queues the requests
 //! that the client has no room for, and passes each result to its caller.
 
 use raft_core::{
     Instant, NodeId,
-    client::{Action, Answer, CallId, Failure, Peers, SessionlessClient, Tag},
-    rsm::Machine,
+    client::{Action, Answer, CallId, Failure, Peers, Request, SessionlessClient, Tag},
+    rsm::{Machine, Refusal, Response},
 };
 
-use super::{backlog::Backlog, context::Context, table::Table};
+use super::{backlog::Backlog, context::Context, lookup::Absence, table::Table};
 pub(super) use crate::engine::network::typed::{AnswerOf, RequestOf};
 use crate::{
     Error, Result, boundary,
@@ -27,6 +28,8 @@ pub(super) struct Sessionless<M: Machine, T> {
 
 struct InFlight<T> {
     effect: Effect,
+    is_write: bool,
+    begun_at: Instant,
     reply: Reply<T>,
 }
 
@@ -90,8 +93,11 @@ impl<M: Machine<Command: Clone, Query: Clone>, T> Sessionless<M, T> {
                         self.client.answer(context.now, tag, Answer::Never(never));
                     }
                 }
-                Some(Action::Done { call, result, .. }) => {
-                    if let Some(InFlight { effect, reply }) = self.in_flight.remove(&call) {
+                Some(Action::Done { call, mut result, repeated }) => {
+                    if repeated && result.as_ref().is_ok_and(is_passing_refusal) {
+                        result = Err(Failure::Unknown);
+                    }
+                    if let Some(InFlight { effect, reply, .. }) = self.in_flight.remove(&call) {
                         let result = result.map_err(|failure| error(context, effect, failure));
                         complete(reply, result.and_then(self.convert));
                     }
@@ -113,8 +119,29 @@ impl<M: Machine<Command: Clone, Query: Clone>, T> Sessionless<M, T> {
             && let Some((deadline, (request, reply))) = self.backlog.pop()
         {
             let effect = if request.is_read() { Effect::None } else { Effect::Possible };
+            let is_write = matches!(request, Request::Write(_));
             let call = self.client.ask_through_outages(request, deadline);
-            self.in_flight.insert(call, InFlight { effect, reply });
+            self.in_flight
+                .insert(call, InFlight { effect, is_write, begun_at: context.now, reply });
+        }
+    }
+
+    /// Fails the reads and writes, because their named group does not exist.
+    pub(super) fn on_absence(&mut self, absence: &Absence) {
+        let is_futile = |call: &InFlight<T>| {
+            (call.is_write || matches!(call.effect, Effect::None))
+                && absence.concerns(call.begun_at)
+        };
+        for call in self.in_flight.keys_where(is_futile) {
+            if let Some(may_have_run) = self.client.cancel(call)
+                && let Some(InFlight { is_write, reply, .. }) = self.in_flight.remove(&call)
+            {
+                let error = absence.error.clone();
+                complete(
+                    reply,
+                    Err(if is_write && may_have_run { error.into_unknown() } else { error }),
+                );
+            }
         }
     }
 
@@ -122,6 +149,16 @@ impl<M: Machine<Command: Clone, Query: Clone>, T> Sessionless<M, T> {
     pub(super) fn fail_backlog(&mut self, error: &Error) {
         self.backlog.take_all().for_each(|(_, reply)| complete(reply, Err(error.clone())));
     }
+}
+
+/// Returns whether `answer` refuses a command that the group might accept from an attempt that arrives later.
+const fn is_passing_refusal<R, A>(answer: &Answer<R, A>) -> bool {
+    matches!(
+        answer,
+        Answer::Written(Response::Refused(
+            Refusal::TooManyKeys | Refusal::NeedsVersion { .. } | Refusal::Malformed
+        ))
+    )
 }
 
 fn error(context: &Context<'_>, effect: Effect, failure: Failure) -> Error {

@@ -118,6 +118,12 @@ pub(super) trait Group: Any + Send {
     /// Returns whether this replica has applied the entry that adopts the rules.
     fn has_rules(&self) -> bool;
 
+    /// Returns whether this replica leads a group whose state machine uses the calendar.
+    fn needs_calendar(&mut self) -> bool;
+
+    /// Sets the time that the clocks of a majority of the voters have reached, if that is known.
+    fn set_calendar(&mut self, now: Instant, unix_ms: Option<u64>);
+
     fn figures(&self) -> Vec<Figure>;
 
     /// Passes an input to the node, and returns the reason if the node rejects it.
@@ -183,9 +189,8 @@ pub(super) trait Group: Any + Send {
 
     fn bootstrap(&mut self, now: Instant, bootstrap: Bootstrap) -> Result<(), BootstrapError>;
 
-    /// Proposes to raise the application version to that of this code, and returns whether the node
-    /// has accepted the proposal.
-    fn propose_version(&mut self, now: Instant) -> bool;
+    /// Proposes to raise the application version, and returns whether the node has accepted the proposal.
+    fn propose_version(&mut self, now: Instant, version: u32) -> bool;
 
     /// Proposes an encoded command outside any session, and returns whether the node has accepted it.
     fn propose_command(&mut self, now: Instant, command: Bytes) -> bool;

@@ -11,6 +11,7 @@ use raft_core::{
 };
 
 use super::{
+    clocks::Clocks,
     connections::peers::{Lane, Peers},
     disk::Disk,
     monitoring::{comparison, replica_health::status_of, slow_leader::Slowness},
@@ -123,6 +124,14 @@ impl HostedReplica {
         Some(self.engine_time(self.group.comparer().deadline()?))
     }
 
+    /// Gives a leader the calendar time, if its state machine uses that. Call this at the start of a turn.
+    pub(super) fn update_calendar(&mut self, now: Instant, clocks: &mut Clocks) {
+        if self.group.needs_calendar() {
+            let unix_ms = clocks.agree(now, self.node());
+            self.group.set_calendar(self.clock(now), unix_ms);
+        }
+    }
+
     /// Passes an input to the node, and returns whether the node has accepted it.
     pub(super) fn step(&mut self, now: Instant, input: Input) -> bool {
         self.group.step(self.clock(now), input).is_ok()
@@ -179,11 +188,12 @@ impl HostedReplica {
         }
     }
 
-    /// On the leader of a new group, proposes the version of this code unless the group has it. Returns
-    /// `false` if that must be repeated.
-    pub(super) fn raise_initial_version(&mut self, now: Instant) -> bool {
-        self.group.cluster_version() >= self.group.version()
-            || self.node().role() == Role::Leader && self.group.propose_version(self.clock(now))
+    /// On the leader, proposes the application `version` unless the group has it. Returns `false` if that
+    /// must be repeated.
+    pub(super) fn raise_version(&mut self, now: Instant, version: u32) -> bool {
+        self.group.cluster_version() >= version
+            || self.node().role() == Role::Leader
+                && self.group.propose_version(self.clock(now), version)
     }
 
     /// Carries out the replica's outputs, up to the next one that concerns its owner.
@@ -410,7 +420,7 @@ impl HostedReplica {
                 skipped.map_or_else(CommandReply::Declined, |()| CommandReply::Begun)
             }
             Command::Compare(awaited) => self.group.compare(awaited),
-            Command::Catalogue(_) => CommandReply::NoCatalogue,
+            Command::Catalogue(_) | Command::HasOpened(_) => CommandReply::NoCatalogue,
             Command::ImplicitOwner => CommandReply::Begun,
             Command::Init => CommandReply::Declined("a named group needs no `init`".into()),
         }

@@ -11,6 +11,7 @@ mod damage;
 mod decisions;
 mod evidence;
 mod faults;
+mod front;
 mod goals;
 mod groups;
 mod help;
@@ -58,7 +59,7 @@ use self::{
 };
 use super::{
     Application,
-    ledger::{Mismatch, SharedLedger},
+    ledger::{Abilities, Mismatch, SharedLedger},
     stream::Net,
 };
 use crate::{
@@ -257,7 +258,7 @@ impl<'a, A: Application> World<'a, A> {
             watch: Watch::new(oracles(schedule, options), options.trace)
                 .within(options.trace_events.clone()),
             reporter: Reporter::new(LogIndex::ZERO),
-            ledger: SharedLedger::new::<A::Machine>(options.trace),
+            ledger: SharedLedger::new::<A::Machine>(options.trace).with(Abilities::of(schedule)),
             net,
             net_timer: Alarm::default(),
             partitions: Partitions::default(),

@@ -25,6 +25,7 @@ use std::{collections::BTreeSet, mem};
 use raft_core::{GroupId, Incarnation, Instant, Node, NodeId, Term};
 
 use super::{
+    clocks::WallClock,
     connections::{
         access_control::AccessControl, addresses::Addresses, clients::Clients, greeting::Greeter,
         isolation::Isolation,
@@ -160,6 +161,10 @@ impl Host {
         self.meters.certificate_expiry = unix_seconds;
     }
 
+    pub(in crate::engine) fn set_wall_clock(&mut self, clock: WallClock) {
+        self.resources.clocks.own = clock;
+    }
+
     /// Returns this server's greeting if it has changed since the last call.
     pub(in crate::engine) fn take_new_greeting(&mut self) -> Option<&Greeting> {
         self.greeter.take_new()
@@ -206,6 +211,7 @@ impl Host {
             self.next_refresh(),
             self.removals.deadline(),
             self.entry_repair.deadline(),
+            self.resources.clocks.deadline(),
         ])
     }
 
@@ -246,6 +252,7 @@ impl Host {
     }
 
     fn advance(&mut self, now: Instant, network: &mut Network) -> Result<()> {
+        self.groups.main.update_calendar(now, &mut self.resources.clocks);
         self.groups.main.group.tick(now);
         self.groups.main.group.begin_turn(now);
         if let Some((group, file)) = self.resources.disk.take_corrupt_snapshot() {
@@ -270,6 +277,7 @@ impl Host {
             self.run_main(now, network)?;
         }
 
+        self.resources.clocks.ask(now, network, &self.resources.peers);
         self.start_disk_work(now);
         Ok(())
     }
@@ -346,13 +354,13 @@ impl Host {
         }
     }
 
-    /// Returns whether this host of named groups must ask its cluster to start a catalogue.
-    pub(in crate::engine) fn lacks_catalogue(&mut self) -> bool {
+    /// Returns the application version for which this host of named groups must ask its cluster.
+    pub(in crate::engine) fn needed_version(&mut self) -> Option<u32> {
+        if self.phase != Phase::Running || self.is_held() || self.groups.main.is_blank() {
+            return None;
+        }
         let has_book = !self.addresses.replicated().is_empty();
-        self.phase == Phase::Running
-            && !self.is_held()
-            && !self.groups.main.is_blank()
-            && catalogue_commands::is_missing(self.groups.main.group.as_mut(), has_book)
+        catalogue_commands::needed_version(&mut self.groups, has_book)
     }
 
     fn start_disk_work(&mut self, now: Instant) {

@@ -17,6 +17,7 @@ use crate::{
         Decision, ServerSettings, Settings, Start,
         group::{Group, Replica, Requester, capture_initial, check_loaded},
         host::{
+            clocks::Clocks,
             connections::{
                 access_control::AccessControl, addresses::Addresses, clients::Clients,
                 greeting::Greeter, raft_messages::Messages,
@@ -183,6 +184,7 @@ impl Host {
                 messages: Messages::new(own.options.level),
                 disk: Disk::new(storage, id),
                 outbox,
+                clocks: Clocks::new(unix_ms),
             },
             clients: Clients::new(own.clients_max),
             access: AccessControl::new(own.is_administrative),
