@@ -38,6 +38,8 @@ pub(super) fn run(systems: &[System], args: &ExportArgs) -> Result<Exit, CliErro
         && format.needs_only_trace()
         && path.is_file()
         && let RunFile::Trace(trace) = subject::read(path)?
+        // The model needs the start of the run, which the trace of a long run lacks.
+        && (format != Format::Itf || trace.events().start == 0)
     {
         export::trace(&trace, format)
     } else {

@@ -48,7 +48,7 @@ pub struct Recorder {
     obstacles: Option<Obstacles>,
     inherited: Inherited,
     /// Whether commands are records of the state machine layer.
-    pub has_sessions: bool,
+    pub(super) has_sessions: bool,
 }
 
 impl Recorder {

@@ -69,6 +69,8 @@ pub struct Watch {
     window_end: u64,
     /// The deviations of the system, which a trace states at its start.
     pub(super) deviations: Deviations,
+    /// Whether commands are records of the state machine layer.
+    has_sessions: bool,
     recorder: Option<Box<Recorder>>,
     /// Whether the previous event still has to be added to the checkpoints and the trace.
     needs_flush: bool,
@@ -99,6 +101,7 @@ impl Watch {
             next_switch: u64::MAX,
             window_end: u64::MAX,
             deviations: Deviations::default(),
+            has_sessions: false,
             recorder: trace.then(Box::default),
             needs_flush: false,
         }
@@ -188,6 +191,14 @@ impl Watch {
         let recorder = self.recorder.as_deref_mut()?;
         recorder.advance(self.now);
         Some(recorder)
+    }
+
+    /// Describes commands as records of the state machine layer, also in a trace that starts later.
+    pub fn expect_sessions(&mut self) {
+        self.has_sessions = true;
+        if let Some(recorder) = self.recorder() {
+            recorder.has_sessions = true;
+        }
     }
 
     /// Records the lasting effects of faults, if the run records a trace.

@@ -95,6 +95,9 @@ impl Translator {
                 return Err("an operator forces a recovery");
             }
             Evidence::Inherited(_) => return Err("a node starts from entries that the run lacks"),
+            Evidence::UnsyncedLost { .. } => {
+                return Err("a power loss discards writes that a node has read back");
+            }
 
             Evidence::Log { n, from, terms } => self.node(n).see_log(from, &terms),
             Evidence::Base { n, terms } => self.node(n).see_snapshot(&terms),

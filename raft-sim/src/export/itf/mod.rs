@@ -20,11 +20,11 @@ use raft_json::json;
 pub(crate) use self::moves::script;
 use self::{events::Translator, step::Step};
 use super::Refused;
-use crate::outcome::Line;
+use crate::outcome::{Line, WINDOW_START};
 
 /// Returns an ITF trace with one state for each event that takes steps of the model.
 pub(super) fn trace(lines: &[Line]) -> Result<String, Refused> {
-    if lines.first().is_none_or(|line| line.i != 0) {
+    if lines.first().is_none_or(|line| line.i != 0 || line.ev == WINDOW_START) {
         return Err(Refused(
             "the trace lacks the start of its run; export the run's schedule instead".to_owned(),
         ));

@@ -177,8 +177,8 @@ pub(crate) fn run_erased<'a>(
         stats: RunStats::empty(),
         fates,
     };
-    if let Some(recorder) = world.watch.recorder() {
-        recorder.has_sessions = application.is_some();
+    if application.is_some() {
+        world.watch.expect_sessions();
     }
 
     world.queue_schedule();

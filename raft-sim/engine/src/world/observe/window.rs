@@ -68,6 +68,7 @@ impl Watch {
         });
 
         let recorder = self.recorder.insert(Box::default());
+        recorder.has_sessions = self.has_sessions;
         recorder.begin(self.now);
         recorder.add(&Evidence::Deviations(self.deviations));
 

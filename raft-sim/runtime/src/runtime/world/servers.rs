@@ -256,9 +256,7 @@ impl<A: Application> World<'_, A> {
 
         self.servers[host].tape = Tape::default();
         self.record_files(host);
-        if let Some(recorder) = self.watch.recorder() {
-            recorder.has_sessions = true;
-        }
+        self.watch.expect_sessions();
         let Server { disk, tape, .. } = &self.servers[host];
         let storage = Storage::open_or_stand_in(directory(disk), None, self.sizes.storage);
         let started =

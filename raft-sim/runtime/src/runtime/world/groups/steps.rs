@@ -41,9 +41,7 @@ impl Checker {
 
     /// Reports the start of `node` on `host`, or describes the durable writes that it has lost.
     fn boot(&mut self, host: usize, node: &Node, log: &MemoryLog) -> Result<(), String> {
-        if let Some(recorder) = self.watch.recorder() {
-            recorder.has_sessions = true;
-        }
+        self.watch.expect_sessions();
 
         let incarnation = log.hard_state().incarnation;
         let previous = self.replicas[host].as_ref().filter(|(last, _)| *last == incarnation);
