@@ -43,6 +43,9 @@ pub mod fs;
 pub mod guard;
 pub mod oracle;
 pub mod outcome;
+#[doc(hidden)]
+pub mod plain;
+mod point;
 pub mod random;
 #[cfg(feature = "recordings")]
 pub mod recording;

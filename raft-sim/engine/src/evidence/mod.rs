@@ -13,13 +13,11 @@
 //! | `messages`, `records` | messages and log entries |
 //! | `steps` | the other inputs and outputs of a node |
 //! | `obstacle` | the lasting effects of faults |
-//! | `plain` | words for the values of the system under test |
 
 mod field;
 pub mod internals;
 pub(crate) mod messages;
 mod obstacle;
-pub mod plain;
 #[cfg(any(feature = "layer", feature = "runtime"))]
 mod records;
 pub(crate) mod status;
@@ -36,9 +34,10 @@ pub use self::{
     obstacle::{Obstacle, Obstacles},
     steps::{NodeInput, NodeOutput},
 };
-pub use crate::subject::Topic;
+pub(crate) use crate::plain::nodes;
+pub use crate::{plain, subject::Topic};
 use crate::{
-    oracle::coverage::Point,
+    point::Point,
     process::{EntryId, HardRecord, MessageLabel},
     schedule::{
         Operation,
@@ -387,16 +386,4 @@ pub fn append(fields: &mut Map<String, Value>, fact: &Evidence) {
         None => fact,
     };
     fields.insert(FIELD.to_owned(), all.into());
-}
-
-/// Formats node ids as a list, for example `n1, n2 and n3`.
-pub(crate) fn nodes(list: &[raft_core::NodeId]) -> String {
-    match list {
-        [] => String::new(),
-        [only] => only.to_string(),
-        [first @ .., last] => {
-            let first: Vec<String> = first.iter().map(ToString::to_string).collect();
-            format!("{} and {last}", first.join(", "))
-        }
-    }
 }

@@ -9,7 +9,7 @@ use super::{
     Disk, Failure, Inode, State,
     file::{File, SECTOR},
 };
-use crate::evidence::plain;
+use crate::plain;
 
 /// The maximum size of a file, so that a wild offset is an error instead of a huge allocation.
 const FILE_BYTES_MAX: u64 = 1 << 30;

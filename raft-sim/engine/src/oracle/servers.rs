@@ -8,7 +8,7 @@ use raft_core::{
 };
 
 use super::{About, Checked, Defect, Details};
-use crate::evidence::Topic;
+use crate::subject::Topic;
 
 /// The number of files that a data directory may have in addition to one for each entry in its log.
 const FILES_MAX: u64 = 16;

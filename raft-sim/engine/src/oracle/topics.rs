@@ -1,7 +1,7 @@
 //! The parts of Raft that an explanation shows for each rule and defect.
 
 use super::{Defect, Rule};
-use crate::evidence::Topic::{
+use crate::subject::Topic::{
     self, Client, Disk, Election, Files, Machine, Membership, Read, Replication, Session, Snapshot,
     Transfer,
 };

@@ -8,7 +8,7 @@ impl Operation {
     #[must_use]
     pub fn phrase(&self) -> String {
         let list = |ids: &[u64]| {
-            crate::evidence::nodes(&ids.iter().copied().map(raft_core::NodeId).collect::<Vec<_>>())
+            crate::plain::nodes(&ids.iter().copied().map(raft_core::NodeId).collect::<Vec<_>>())
         };
         let on = |on: bool| if on { "on" } else { "off" };
         let data = |witness: &bool| if *witness { " (a witness, without data)" } else { "" };

@@ -10,7 +10,7 @@ use serde::{
     de::{IntoDeserializer, value},
 };
 
-use crate::oracle::coverage::Point;
+use crate::point::Point;
 
 /// A protocol event on a node that can trigger a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -29,14 +29,14 @@ const RUNTIME: Order = &[
 
 const ENGINE: Order = &[
     &["collections", "digest", "escape", "exit", "subject", "units"],
-    &["error"],
+    &["error", "plain", "point"],
     &["files", "random"],
     &["workload"],
     &["schedule"],
     &["fault"],
     &["process"],
-    &["explain", "host"],
-    &["fs", "oracle"],
+    &["evidence", "host"],
+    &["explain", "fs", "oracle"],
     &["outcome", "rules"],
     &["world"],
     &["system", "tape"],

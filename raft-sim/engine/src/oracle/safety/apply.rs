@@ -7,12 +7,12 @@
 use raft_core::{LogIndex, NodeId};
 
 use crate::{
-    evidence::Topic,
     oracle::{
         About, Cause, Check, Rule, broken,
         mirrors::{Mirrors, NODES_MAX},
     },
     process::EntryId,
+    subject::Topic,
 };
 
 /// The result of applying one index.

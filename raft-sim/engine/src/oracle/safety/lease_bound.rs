@@ -15,13 +15,13 @@
 use raft_core::{LogIndex, NodeId, Role, Term};
 
 use crate::{
-    evidence::Topic,
     oracle::{
         About, Check, Rule, broken,
         contacts::{Contacts, ROUNDING_NS},
         mirrors::{Mirrors, NODES_MAX, NodeMirror},
     },
     process::{HardRecord, MessageKind, MessageLabel, NodeView},
+    subject::Topic,
     units::{Ns, time},
 };
 

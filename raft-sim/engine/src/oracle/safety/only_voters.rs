@@ -12,12 +12,12 @@
 use raft_core::{LogIndex, Role, Term};
 
 use crate::{
-    evidence::Topic,
     oracle::{
         About, Check, Rule, broken,
         mirrors::{Mirrors, NODES_MAX, Quorum},
     },
     process::{Claim, MessageKind, MessageLabel, NodeView},
+    subject::Topic,
 };
 
 /// The replies that one node has received in its current term and boot.

@@ -8,9 +8,9 @@ use raft_core::{LogIndex, LogPosition, NodeId, Term};
 
 use crate::{
     collections::FixedMap,
-    evidence::Topic,
     oracle::{About, Check, Details, Rule, broken, mirrors::Mirrors},
     process::{Claim, MessageLabel},
+    subject::Topic,
 };
 
 /// The `persist-before-send` oracle.

@@ -3,8 +3,8 @@
 use raft_core::NodeId;
 
 use crate::{
-    evidence::plain,
     oracle::{About, Check, Defect, Details, Rule, broken},
+    plain,
 };
 
 /// The named values of a node that follow from its disk alone.

@@ -1,8 +1,7 @@
 //! Turns `Debug` output into words, and finds the fields in which two such outputs differ.
 //!
-//! The notes of a trace and the messages of some oracles contain `Debug` output. Their wording
-//! cannot change, because stored traces and finding IDs depend on it, so it is translated for
-//! display.
+//! The notes of a trace and the messages of some oracles quote values of the system under test,
+//! which have no other form than their `Debug` output.
 
 use core::fmt::Debug;
 
@@ -27,9 +26,9 @@ const IDENTIFIER_DIGITS: usize = 4;
 /// A parsed value: a name or literal, followed by its parts. A list and an unnamed part have an
 /// empty name.
 #[derive(Debug, PartialEq)]
-pub(super) struct Tree<'a> {
-    pub(super) name: &'a str,
-    pub(super) parts: Vec<(&'a str, Self)>,
+pub(crate) struct Tree<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) parts: Vec<(&'a str, Self)>,
 }
 
 /// Describes `value` in words, for example `add voter (node n3, witness no)`.
@@ -187,11 +186,11 @@ fn literal_length(text: &str) -> Option<usize> {
 }
 
 impl<'a> Tree<'a> {
-    pub(super) fn parse(text: &'a str) -> Option<Self> {
+    pub(crate) fn parse(text: &'a str) -> Option<Self> {
         parse(text, 0).map(|(tree, _)| tree)
     }
 
-    pub(super) fn field(&self, name: &str) -> Option<&Self> {
+    pub(crate) fn field(&self, name: &str) -> Option<&Self> {
         self.parts.iter().find(|(field, _)| *field == name).map(|(_, value)| value)
     }
 
@@ -203,7 +202,7 @@ impl<'a> Tree<'a> {
         }
     }
 
-    pub(super) fn words(&self) -> String {
+    pub(crate) fn words(&self) -> String {
         let part = |(field, value): &(&str, Self)| match *field {
             "" => value.words(),
             field => match (field_name(field), value.value_of(field)) {
@@ -238,6 +237,18 @@ impl<'a> Tree<'a> {
             (name, []) => split_camel_case(name),
             (name, [("", _)]) => format!("{} {parts}", split_camel_case(name)),
             (name, _) => format!("{} ({parts})", split_camel_case(name)),
+        }
+    }
+}
+
+/// Formats node ids as a list, for example `n1, n2 and n3`.
+pub(crate) fn nodes(list: &[raft_core::NodeId]) -> String {
+    match list {
+        [] => String::new(),
+        [only] => only.to_string(),
+        [first @ .., last] => {
+            let first: Vec<String> = first.iter().map(ToString::to_string).collect();
+            format!("{} and {last}", first.join(", "))
         }
     }
 }
