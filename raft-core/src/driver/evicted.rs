@@ -49,7 +49,7 @@ impl Evicted {
             return;
         }
         for EntryRef { position, entry } in run.iter() {
-            if entry.kind.is_stub() {
+            if entry.kind.is_known_stub() {
                 self.last_stub = position.index;
             } else if entry.kind.is_mark() {
                 // A shared payload would keep the buffer of the whole run alive.

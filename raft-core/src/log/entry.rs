@@ -65,6 +65,12 @@ impl EntryKind {
         self.0 & Self::STUB != 0
     }
 
+    /// Returns whether the entry is a stub of a kind that this release knows. Any other kind must disable
+    /// the node, and not make it wait for data.
+    pub(crate) const fn is_known_stub(self) -> bool {
+        self.is_stub() && self.is_known(u8::MAX)
+    }
+
     /// Returns whether this is a configuration, settings or skip entry. The node interprets these
     /// *log markers* itself, so `Boot::from_log` needs their payloads.
     #[must_use]

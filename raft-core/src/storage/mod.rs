@@ -395,7 +395,7 @@ impl Boot {
             if (index > covered && entry.kind.is_mark()) || entry.kind == EntryKind::SKIP {
                 boot.0.marks.push((position, entry.clone()));
             }
-            if entry.kind.is_stub() {
+            if entry.kind.is_known_stub() {
                 boot.0.stubs = index;
             }
             boot.0.last = index;
