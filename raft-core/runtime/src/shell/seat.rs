@@ -1,14 +1,15 @@
 //! Lets the thread of an engine run the state machine itself, without ever waiting long for it.
 //!
-//! The thread in the *seat* drives the engine's tokio runtime. It leaves the seat for one job of a state
-//! machine, and normally finds the seat vacant afterwards, so that neither the job nor its result changes
-//! threads. If the job lasts a whole tick, a standby thread takes the seat, and the two swap their roles.
+//! The thread in the *seat* drives the engine's tokio runtime. It leaves the seat for the jobs that one
+//! turn has for state machines, and normally finds the seat vacant afterwards, so that neither a job nor its
+//! result changes threads. If the jobs last a whole tick, a standby thread takes the seat, passes those that
+//! have not begun to the workers, and the two threads swap their roles.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     future::poll_fn,
     mem,
-    sync::{Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{Condvar, Mutex, MutexGuard, PoisonError, mpsc},
     task::{Poll, Waker},
     time::Duration,
 };
@@ -32,16 +33,27 @@ const QUICK_JOBS: u32 = 16;
 /// The most slow state machines that are remembered, because a deleted one never becomes quick again.
 const SLOW_MAX: usize = 16_384;
 
+/// The most jobs for which the seated thread leaves at a time.
+const OFFERS_MAX: usize = 256;
+
+/// A job for the seated thread.
+pub(super) struct Offer {
+    pub(super) work: Work,
+    pub(super) completions: Completions,
+    /// Takes the job if the seated thread does not get to it.
+    pub(super) workers: mpsc::Sender<Work>,
+}
+
 #[derive(Default)]
 struct State {
-    /// The job for which the seated thread is about to leave.
-    offer: Option<(Work, Completions)>,
+    /// The jobs that have not begun.
+    offers: VecDeque<Offer>,
     /// Makes the seated thread look for an offer, or for the end.
     waker: Option<Waker>,
-    /// Whether one of the two threads has a job, so that the other must not leave the seat.
+    /// Whether one of the two threads runs jobs, so that the other must not leave the seat.
     has_job: bool,
     is_vacant: bool,
-    /// Counts the jobs, so that the standby thread can tell one long job from many short ones.
+    /// Counts the absences, so that the standby thread can tell a long one from many short ones.
     jobs: u64,
     /// Whether the standby thread sleeps until the next job.
     is_standby_parked: bool,
@@ -57,23 +69,22 @@ pub(super) struct Seat {
 }
 
 impl Seat {
-    /// Accepts `work` for the seated thread, or returns it for a worker. After it is accepted, the engine's
-    /// task should yield.
-    pub(super) fn offer(&self, work: Work, completions: &Completions) -> Result<(), Work> {
+    /// Accepts `offer` for the seated thread, or passes it to a worker. The engine's task should then yield
+    /// if [`Seat::has_offer`] says so.
+    pub(super) fn offer(&self, offer: Offer) {
         let mut state = lock(&self.state);
-        if !work.is_usually_quick() || state.has_job || state.slow.contains_key(&work.queue()) {
-            return Err(work);
+        let is_slow = state.slow.contains_key(&offer.work.queue());
+        if is_slow || state.has_job || state.offers.len() >= OFFERS_MAX {
+            return offer.decline();
         }
 
-        state.has_job = true;
-        state.offer = Some((work, completions.clone()));
+        state.offers.push_back(offer);
         wake(state);
-        Ok(())
     }
 
     /// Returns whether an accepted job waits for the engine's task to yield.
     pub(super) fn has_offer(&self) -> bool {
-        lock(&self.state).offer.is_some()
+        !lock(&self.state).offers.is_empty()
     }
 
     /// Records the duration of a job that [is usually quick](Work::is_usually_quick).
@@ -111,10 +122,16 @@ impl Seat {
     /// Drives `runtime` and runs the offered jobs, until the end or until the other thread has the seat.
     fn occupy(&self, runtime: &Runtime) {
         let mut offer = runtime.block_on(self.next_offer());
-        while let Some((work, completions)) = offer {
+        while let Some(Offer { work, completions, .. }) = offer {
             let result = run_timed(work, Some(self));
 
             let mut state = lock(&self.state);
+            offer = state.offers.pop_front();
+            if offer.is_some() {
+                drop(state);
+                let _engine_has_stopped = completions.blocking_send(result);
+                continue;
+            }
             state.has_job = false;
             let is_seated = mem::take(&mut state.is_vacant);
             drop(state);
@@ -132,10 +149,11 @@ impl Seat {
     }
 
     /// Waits for a job and vacates the seat. Returns `None` at the end.
-    async fn next_offer(&self) -> Option<(Work, Completions)> {
+    async fn next_offer(&self) -> Option<Offer> {
         poll_fn(|context| {
             let mut state = lock(&self.state);
-            if state.offer.is_some() {
+            if !state.offers.is_empty() {
+                state.has_job = true;
                 state.is_vacant = true;
                 state.jobs += 1;
                 if mem::take(&mut state.is_standby_parked) {
@@ -145,7 +163,7 @@ impl Seat {
                 state.waker = Some(context.waker().clone());
                 return Poll::Pending;
             }
-            Poll::Ready(state.offer.take())
+            Poll::Ready(state.offers.pop_front())
         })
         .await
     }
@@ -161,6 +179,7 @@ impl Seat {
                 continue;
             }
             if mem::take(&mut state.is_vacant) {
+                state.offers.drain(..).for_each(Offer::decline);
                 return true;
             }
 
@@ -170,6 +189,12 @@ impl Seat {
             state = waited.unwrap_or_else(PoisonError::into_inner);
         }
         false
+    }
+}
+
+impl Offer {
+    fn decline(self) {
+        let _engine_has_stopped = self.workers.send(self.work);
     }
 }
 

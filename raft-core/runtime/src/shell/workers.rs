@@ -13,7 +13,7 @@ use tokio::{
     time::sleep,
 };
 
-use super::seat::Seat;
+use super::seat::{Offer, Seat};
 use crate::{
     Error, Result,
     engine::{Completion, Queue, VirtualTime, Work},
@@ -76,11 +76,12 @@ impl Workers {
     }
 
     pub(super) fn run(&self, work: Work) {
-        let offered = match &self.seat {
-            Some(seat) => seat.offer(work, &self.sender),
-            None => Err(work),
-        };
-        let Err(work) = offered else { return };
+        if let (Some(seat), Inbox::Threads(workers)) = (&self.seat, &self.machine)
+            && work.is_usually_quick()
+        {
+            let (completions, workers) = (self.sender.clone(), workers.clone());
+            return seat.offer(Offer { work, completions, workers });
+        }
 
         let queue = match work.queue() {
             Queue::Log => &self.log,

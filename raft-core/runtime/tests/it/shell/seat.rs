@@ -1,15 +1,19 @@
 //! The threads on which commands run.
 
 use std::{
-    sync::{Arc, Barrier, mpsc},
+    sync::{
+        Arc, Barrier,
+        atomic::{AtomicBool, Ordering::SeqCst},
+        mpsc,
+    },
     thread,
     time::Duration,
 };
 
-use raft_runtime::{Config, Handle, start};
+use raft_runtime::{Config, Handle, Runtime, start};
 
 use crate::{
-    harness::{LONG_TIMEOUT, Task, single, until},
+    harness::{LONG_TIMEOUT, Task, single, together, until},
     machines::Hooked,
 };
 
@@ -56,6 +60,30 @@ fn the_engine_runs_on_while_a_command_blocks_its_thread() {
         assert_eq!(threads.recv().unwrap(), WORKER, "the previous command was slow");
     }
     server.shutdown().wait().unwrap();
+}
+
+#[test]
+fn a_command_that_blocks_the_engines_thread_holds_up_no_other_group() {
+    const GROUPS: usize = 4;
+    let host = Runtime::start(single().machine_threads(GROUPS)).unwrap();
+    let all_run = Arc::new(Barrier::new(GROUPS));
+    let groups: Vec<_> = (0..GROUPS)
+        .map(|number| {
+            let all_run = Arc::clone(&all_run);
+            let has_session = AtomicBool::new(false);
+            // The first command opens a session, after which the groups proceed in the same turns.
+            let machine = Hooked::in_apply(move || {
+                if has_session.swap(true, SeqCst) {
+                    all_run.wait();
+                }
+            });
+            host.group(&number.to_string(), machine).unwrap()
+        })
+        .collect();
+
+    for _ in 0..2 {
+        together(groups.iter().map(|group| group.write(()))).for_each(|reply| reply.unwrap());
+    }
 }
 
 #[test]
