@@ -77,7 +77,7 @@ fn a_command_that_blocks_the_engines_thread_holds_up_no_other_group() {
                     all_run.wait();
                 }
             });
-            host.group(&number.to_string(), machine).unwrap()
+            host.group(number.to_string(), machine).unwrap()
         })
         .collect();
 
