@@ -45,13 +45,13 @@ const ENTRIES: u64 = 8 * LOG_BOUND;
 const BYTES: usize = 16;
 
 /// The number of entries after which a node updates the durable log position in its hard state.
-/// That write costs one allocation for the boxed hard state, and four for copies of the peers' disks.
+/// That write carries a boxed hard state, which costs one allocation.
 const MARK_STRIDE: u64 = 1_024;
 
 /// Returns the number of allocations that `nodes` nodes make in one run to update the durable log
 /// position in their hard state.
 const fn hard_state_allocations(nodes: u64) -> u64 {
-    5 * nodes * (ENTRIES / MARK_STRIDE)
+    nodes * (ENTRIES / MARK_STRIDE)
 }
 
 /// The counts from one run of [`ENTRIES`] entries.

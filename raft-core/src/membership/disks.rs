@@ -4,10 +4,11 @@
 //! second id under one incarnation reveals the wipe. Bindings only accumulate, and two different
 //! ones merge into a binding that admits neither disk, so members may exchange them in any order.
 
-use alloc::vec::Vec;
+use alloc::{sync::Arc, vec::Vec};
+use core::{fmt, ops::Deref};
 
 use crate::{
-    base::{identity::mint, lazy::Lazy, rng::mix},
+    base::{identity::mint, rng::mix},
     membership::configuration::Configuration,
     message::DiskBinding,
     types::{BootId, DiskId, Incarnation, Instant, NodeId},
@@ -59,40 +60,69 @@ impl DiskId {
 
 /// The bindings that a node knows, oldest first. Allocated lazily, because a group whose disks have
 /// no ids needs none.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+///
+/// Clones share the list, because each write of the hard state clones it.
+#[derive(Clone, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(transparent))]
-pub(crate) struct Bindings(pub(crate) Lazy<Vec<DiskBinding>>);
+#[cfg_attr(feature = "serde", serde(from = "Vec<DiskBinding>", into = "Vec<DiskBinding>"))]
+pub(crate) struct Bindings(Option<Arc<Vec<DiskBinding>>>);
+
+impl Deref for Bindings {
+    type Target = [DiskBinding];
+
+    fn deref(&self) -> &[DiskBinding] {
+        self.0.as_deref().map_or(&[], Vec::as_slice)
+    }
+}
+
+impl From<Vec<DiskBinding>> for Bindings {
+    fn from(list: Vec<DiskBinding>) -> Self {
+        Self((!list.is_empty()).then(|| Arc::new(list)))
+    }
+}
+
+impl From<Bindings> for Vec<DiskBinding> {
+    fn from(bindings: Bindings) -> Self {
+        bindings.to_vec()
+    }
+}
+
+impl fmt::Debug for Bindings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Bindings").field(&&**self).finish()
+    }
+}
 
 impl Bindings {
     pub(crate) const fn new() -> Self {
-        Self(Lazy::new())
+        Self(None)
     }
 
     pub(crate) fn get(&self, node: NodeId, incarnation: Incarnation) -> Option<DiskId> {
-        find(&self.0, node, incarnation)
+        find(self, node, incarnation)
     }
 
     /// Returns whether [`Bindings::add`] would change nothing.
     pub(crate) fn contains(&self, binding: DiskBinding) -> bool {
-        covers(&self.0, binding)
+        covers(self, binding)
     }
 
     /// Merges `binding` into the table. A full table drops its oldest binding that `configuration`
     /// does not need.
     pub(crate) fn add(&mut self, binding: DiskBinding, configuration: &Configuration) {
         let DiskBinding { node, incarnation, disk } = binding;
-        if let Some(known) = self.0.iter_mut().find(|known| known.is_of(node, incarnation)) {
+        let mut list = self.to_vec();
+        if let Some(known) = list.iter_mut().find(|known| known.is_of(node, incarnation)) {
             known.disk = known.disk.merged(disk);
-            return;
+        } else {
+            if list.len() >= BINDINGS_MAX
+                && let Some(at) = list.iter().position(|old| !self.is_current(*old, configuration))
+            {
+                list.remove(at);
+            }
+            list.push(binding);
         }
-
-        if self.0.len() >= BINDINGS_MAX
-            && let Some(at) = self.0.iter().position(|old| !self.is_current(*old, configuration))
-        {
-            self.0.remove(at);
-        }
-        self.0.push(binding);
+        *self = list.into();
     }
 
     /// Returns the bindings to send to `peer`: those of the members, and all of its own, from which
@@ -101,7 +131,7 @@ impl Bindings {
         let is_wanted = |binding: &DiskBinding| {
             binding.node == peer || self.is_current(*binding, configuration)
         };
-        self.0.iter().copied().filter(is_wanted).collect()
+        self.iter().copied().filter(is_wanted).collect()
     }
 
     /// Returns whether the list `theirs` of `peer` has all that this table knows of other members.
@@ -111,7 +141,7 @@ impl Bindings {
         theirs: &[DiskBinding],
         configuration: &Configuration,
     ) -> bool {
-        self.0.iter().all(|binding| {
+        self.iter().all(|binding| {
             binding.node == peer
                 || !self.is_current(*binding, configuration)
                 || covers(theirs, *binding)
@@ -124,7 +154,7 @@ impl Bindings {
         let DiskBinding { node, incarnation, .. } = binding;
         let is_newer = |other: &DiskBinding| other.node == node && other.incarnation > incarnation;
         match configuration.incarnation(node) {
-            Incarnation::NONE => configuration.is_member(node) && !self.0.iter().any(is_newer),
+            Incarnation::NONE => configuration.is_member(node) && !self.iter().any(is_newer),
             listed => listed == incarnation,
         }
     }
@@ -132,7 +162,7 @@ impl Bindings {
     /// Returns a hash by which the write queue notices a change without copying the table.
     pub(crate) fn digest(&self) -> u64 {
         let words = |it: &DiskBinding| [it.node.0, it.incarnation.0, u64::from(it.disk.0)];
-        self.0.iter().flat_map(words).fold(0, mix)
+        self.iter().flat_map(words).fold(0, mix)
     }
 }
 
@@ -197,7 +227,7 @@ mod tests {
             table.add(binding(100 + number, 1, 90), &members);
         }
 
-        assert_eq!(table.0.len(), BINDINGS_MAX);
+        assert_eq!(table.len(), BINDINGS_MAX);
         let current = [binding(2, 1, 70), binding(3, BINDINGS_MAX as u64, 80)];
         assert_eq!(table.for_peer(NodeId(1), &members), current);
     }

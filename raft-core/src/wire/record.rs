@@ -189,11 +189,11 @@ impl Part for Lazy<Vec<LogIndex>> {
 
 impl Part for Bindings {
     fn put(&self, out: &mut Vec<u8>) {
-        self.0.put(out);
+        self.to_vec().put(out);
     }
 
     fn get(cursor: &mut Cursor) -> Result<Self, CursorError> {
-        Part::get(cursor).map(|bindings| Self(Lazy::of(bindings)))
+        <Vec<_> as Part>::get(cursor).map(Self::from)
     }
 }
 
