@@ -8,7 +8,7 @@ use raft_sim::{
     trace::record::Trace,
 };
 
-use super::{clause, has_note, last_of, numbers, view_in};
+use super::{clause, has_fact, last_of, numbers, view_in};
 
 /// One statement of a page.
 #[derive(Debug)]
@@ -167,15 +167,14 @@ fn of_arrow(event: &Value, line: &Line, lines: &[Line]) -> Option<Claim> {
     }
 
     let sender = &lines[event[3].as_u64()? as usize];
-    let sends = has_note(sender, |note| note.ends_with(&format!(" to n{}", line.n)));
+    let sends = has_fact(sender, "send", |fact| fact["peer"] == line.n);
     Some(claim("arrow", sends && sender.i < line.i, event))
 }
 
 /// Checks the drawn log of a node against a vote request in which the node describes its log.
 fn of_log(page: &Value, place: usize, line: &Line) -> Option<Claim> {
-    let requests_vote = has_note(line, |note| {
-        note.starts_with("send pre-vote 0") || note.starts_with("send request-vote")
-    });
+    let requests_vote =
+        has_fact(line, "send", |fact| fact["kind"] == "pre-vote" || fact["kind"] == "request-vote");
     if !requests_vote {
         return None;
     }

@@ -771,7 +771,13 @@ mod tests {
         links.adopt_addresses(&book_with("moved"), Some(NodeId(4)), LogIndex(1));
 
         let failure = Failure::of_io(None);
-        let closed = Closed { connection, owner: Owner::Client, address: "4".into(), failure };
+        let closed = Closed {
+            connection,
+            owner: Owner::Client,
+            address: "4".into(),
+            failure,
+            was_open: true,
+        };
         links.on_closed(Instant::default(), closed);
 
         assert_eq!(links.servers(), [NodeId(1)]);

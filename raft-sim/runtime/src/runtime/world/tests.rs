@@ -68,7 +68,7 @@ fn a_run_that_ends_at_its_limit_has_that_many_events() {
 #[test]
 fn a_server_that_starts_from_an_older_directory_has_lost_durable_writes() {
     let schedule = swarm::schedule(swarm::plan("calm", 0).unwrap(), 0, "runtime");
-    let sample = Sample { padding: 0, ballast: 0 };
+    let sample = Sample { padding: 0, ballast: 0, uses_calendar: false };
     let options = RunOptions::default();
     let election_ns = schedule.plan.knobs.election_ns;
 
@@ -95,7 +95,7 @@ fn a_leader_whose_disk_hangs_is_replaced_long_before_it_counts_as_stalled() {
     plan.knobs.election_ns = SECOND_NS / 2;
     plan.chaos_ns = 20 * SECOND_NS;
     let schedule = swarm::schedule(plan, 0, "runtime");
-    let sample = Sample { padding: 0, ballast: 0 };
+    let sample = Sample { padding: 0, ballast: 0, uses_calendar: false };
     let options = RunOptions::default();
 
     let mut world = World::new(&sample, &schedule, &options);
@@ -115,7 +115,7 @@ fn violation_after(tamper: impl FnOnce(&mut World<'_, Sample>, usize)) -> String
     plan.voters = 3;
     plan.heal_quorum_only = true;
     let schedule = Schedule { core: vec![1, 2], ..swarm::schedule(plan, 0, "runtime") };
-    let sample = Sample { padding: 0, ballast: 0 };
+    let sample = Sample { padding: 0, ballast: 0, uses_calendar: false };
     let options = RunOptions::default();
 
     let mut world = World::new(&sample, &schedule, &options);

@@ -104,7 +104,7 @@ mod tests {
         let plan = swarm::plan("groups-corruption", 1).unwrap();
         let mut schedule = swarm::schedule(plan, 1, "runtime");
         schedule.faults.clear();
-        let sample = Sample { padding: 0, ballast: 0 };
+        let sample = Sample { padding: 0, ballast: 0, uses_calendar: false };
         let options = RunOptions::default();
 
         let mut world = World::new(&sample, &schedule, &options);
