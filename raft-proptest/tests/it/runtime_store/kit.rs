@@ -1,12 +1,13 @@
 //! The shipped stores pass the conformance kit, and stores with injected bugs do not.
 
-use std::{io, sync::Arc};
+use std::{cell::Cell, io, sync::Arc};
 
 use bytes::Bytes;
 use raft_core::{Entries, GroupId, LogIndex};
 use raft_proptest::conform::{Kit, Promise};
 use raft_runtime::store::{
-    Files, Fs, FsFile, FsLock, Memory, OpenStore, Opening, Redb, Store, StoreError, Update,
+    BackgroundWork, Files, Fs, FsFile, FsLock, Memory, OpenStore, Opening, Redb, Store, StoreError,
+    Update,
 };
 
 #[test]
@@ -35,6 +36,12 @@ enum Bug {
     SavesStateSeparately,
     IgnoresByteLimit,
     ListsNoGroups,
+    /// The filler does not replace the records in the reused file of an old segment.
+    KeepsOldRecords,
+}
+
+thread_local! {
+    static IS_IN_BACKGROUND: Cell<bool> = const { Cell::new(false) };
 }
 
 struct Buggy<T> {
@@ -100,6 +107,16 @@ impl Store for Buggy<Box<dyn Store>> {
         }
         self.inner.save(&updates)
     }
+
+    fn take_background_work(&mut self) -> Option<BackgroundWork> {
+        let work = self.inner.take_background_work()?;
+        Some(Arc::new(move || {
+            IS_IN_BACKGROUND.set(true);
+            let result = work();
+            IS_IN_BACKGROUND.set(false);
+            result
+        }))
+    }
 }
 
 impl Fs for Buggy<Arc<dyn Fs>> {
@@ -112,7 +129,7 @@ impl Fs for Buggy<Arc<dyn Fs>> {
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn FsFile>> {
-        self.inner.create(name)
+        Ok(Box::new(Buggy { inner: self.inner.create(name)?, bug: self.bug }))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -158,6 +175,11 @@ impl FsFile for Buggy<Box<dyn FsFile>> {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let is_filler = IS_IN_BACKGROUND.get() && offset > 0;
+        if self.bug == Bug::KeepsOldRecords && is_filler {
+            let kept = bytes.len().min(self.size()?.saturating_sub(offset) as usize);
+            return self.inner.write_at(offset + kept as u64, &bytes[kept..]);
+        }
         self.inner.write_at(offset, bytes)
     }
 
@@ -187,6 +209,7 @@ fn each_injected_bug_is_reported() {
         (Bug::SavesStateSeparately, &[NewestHardState]),
         (Bug::IgnoresByteLimit, &[AsWritten]),
         (Bug::ListsNoGroups, &[AsWritten]),
+        (Bug::KeepsOldRecords, &[OpensAgain]),
     ] {
         let Err(broken) = Kit::default().runtime_store(|_| bug) else { panic!("{bug:?} passes") };
         assert!(promises.contains(&broken.promise), "{bug:?}: {broken}");
