@@ -389,6 +389,8 @@ points! {
     /// The operator added a learner to a named group again, because the deletion of its replica had given
     /// up its role.
     HelpAddLearner => "help-add-learner",
+    /// A state machine applied the first command of a long batch.
+    BatchBegun => "long-batch-begun",
     /// One leader committed the first commands of a batch, and a later leader the others.
     BatchCut => "batch-cut-by-leader-change",
     /// A server warned that its limit on entries exceeded what a frame can carry.

@@ -236,6 +236,7 @@ fn describe_incident(node: u64, incident: Incident) -> String {
         Incident::ChangeFrameLimit => format!("n{node} is restarted with another frame limit"),
         Incident::DeleteDirectory => format!("the data directory of n{node} is deleted"),
         Incident::LoseReplies => "a client prepares a write whose reply will be lost".to_owned(),
+        Incident::LongBatch => "a client starts a long batch of writes".to_owned(),
         Incident::WrongCertificate => {
             format!("n{node} runs with another node's certificate")
         }

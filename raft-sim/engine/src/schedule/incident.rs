@@ -67,6 +67,8 @@ pub enum Incident {
     /// The payloads of different entries are corrupted on a majority of the voters, most of which are then
     /// restarted.
     CorruptEntries,
+    /// A client starts more writes at once than most appends can carry.
+    LongBatch,
 }
 
 impl Incident {
@@ -84,6 +86,7 @@ impl Incident {
             | Self::FailQuery
             | Self::FailCapture
             | Self::LoseReplies
+            | Self::LongBatch
             | Self::ForbiddenRequest => AxisId::ClientFaults,
             Self::Restart
             | Self::Move

@@ -64,6 +64,7 @@ impl Point {
                 Some(AxisId::StorePressure)
             }
             Self::StoppedForSkip | Self::CallSkipped => Some(AxisId::Poison),
+            Self::BatchBegun => Some(AxisId::ClientFaults),
             Self::BatchCut => Some(AxisId::Crash),
             Self::CallNeedsVersion => Some(AxisId::MixedVersions),
             Self::GarbageReceived | Self::SlowConnection => Some(AxisId::Connections),

@@ -1,6 +1,7 @@
 //! The profiles of the system `runtime`, which extend `harsh` by the faults of a whole server.
 
 use crate::{
+    point::Point,
     random::stream::{Purpose, Stream},
     schedule::{
         Fault, Incident,
@@ -8,6 +9,7 @@ use crate::{
         plan::{AxisId, Plan},
         strike::{Moment, Strike},
     },
+    units::Ns,
 };
 
 /// The kinds of fault that a byte stream or a server hides, or for which the runtime has no
@@ -58,7 +60,8 @@ const FOCUSED_INCIDENTS: [(Incident, u64, u64); 13] = [
 ];
 
 /// The incidents that every plan can have, and whose random streams follow those of the focused ones.
-const LATER_INCIDENTS: [(Incident, u64, u64); 1] = [(Incident::CorruptEntries, 40, 3)];
+const LATER_INCIDENTS: [(Incident, u64, u64); 2] =
+    [(Incident::CorruptEntries, 40, 3), (Incident::LongBatch, 30, 12)];
 
 /// Drops the kinds of fault that do not apply to the runtime, and makes snapshots, full stores and
 /// mixed versions more frequent.
@@ -112,7 +115,7 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<Injection> {
                 Incident::Backup | Incident::Restore | Incident::RaiseVersion => (0, 0),
                 Incident::KillClient | Incident::IsolateClient => (0, for_ns),
                 Incident::Compare | Incident::FailQuery | Incident::FailCapture => (0, 0),
-                Incident::LoseReplies | Incident::ForbiddenRequest => (0, 0),
+                Incident::LoseReplies | Incident::ForbiddenRequest | Incident::LongBatch => (0, 0),
                 Incident::WrongCertificate | Incident::LimitClients => (node, for_ns),
                 Incident::CorruptEntries => (0, for_ns / 4),
                 Incident::Throttle | Incident::RollBack => (node, for_ns),
@@ -120,6 +123,9 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<Injection> {
                 _ => (node, 0),
             };
             faults.push(Injection::new(at, Fault::Incident { node, what, for_ns }));
+            if what == Incident::LongBatch && plan.has(AxisId::Crash) {
+                faults.push(Injection::new(at, crash_within_batch(election_ns, random)));
+            }
         }
     }
 
@@ -127,6 +133,17 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<Injection> {
         faults.extend(triggered_crashes(plan, &mut Stream::new(seed, Purpose::RUNTIME_MOMENTS)));
     }
     faults
+}
+
+/// Returns a crash that leaves the rest of a batch to the next leader.
+fn crash_within_batch(election_ns: Ns, random: &mut Stream) -> Fault {
+    Fault::AtMoment {
+        moment: Moment::Point(Point::BatchBegun),
+        node: Fault::ANY_NODE,
+        after_outputs: 0,
+        strike: Strike::Kill,
+        for_ns: random.log_uniform(election_ns, 4 * election_ns),
+    }
 }
 
 fn triggered_crashes(plan: &Plan, random: &mut Stream) -> Vec<Injection> {

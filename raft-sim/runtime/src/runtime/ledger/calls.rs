@@ -10,6 +10,9 @@ use crate::{
     units::{Ns, time},
 };
 
+/// The calls in a long batch, which exceed the part of a remote batch that a new leader takes.
+pub(in crate::runtime) const LONG_BATCH: usize = 66;
+
 /// The number of a call, which is unique in the run.
 pub(in crate::runtime) type CallId = usize;
 
@@ -183,6 +186,9 @@ impl Ledger {
         let defect =
             if call.is_repeated { Defect::KeyForgotten } else { Defect::WriteAppliedTwice };
         self.time.on_command(call.began, at);
+        if self.begins_long_batch(id) {
+            self.points.push(Point::BatchBegun);
+        }
         if self.resumes_batch(id, at) {
             self.points.push(Point::BatchCut);
         }
@@ -214,6 +220,12 @@ impl Ledger {
         let step = before.step.and_then(|step| self.steps.get(step));
         (before.process, before.began) == (call.process, call.began)
             && step.is_some_and(|step| step.context.term < at.term)
+    }
+
+    /// Returns whether the call `id` is the first of a long batch.
+    fn begins_long_batch(&self, id: CallId) -> bool {
+        let start = |id: usize| self.calls.get(id).map(|call| (call.process, call.began));
+        start(id + LONG_BATCH - 1) == start(id) && id.checked_sub(1).and_then(start) != start(id)
     }
 
     /// Checks the result of a write.

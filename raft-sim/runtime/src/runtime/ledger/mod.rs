@@ -35,7 +35,7 @@ use self::{
     time::ReplicatedTime,
 };
 pub(super) use self::{
-    calls::{CallId, Purpose},
+    calls::{CallId, LONG_BATCH, Purpose},
     front::{Abilities, Emitted, Repeatable, START_MS, events_of},
     replay::Mismatch,
 };

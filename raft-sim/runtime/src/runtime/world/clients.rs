@@ -22,7 +22,7 @@ use crate::{
     runtime::{
         Application,
         application::{QueryOf, ReplyOf},
-        ledger::{CallId, Purpose, SharedLedger, encode},
+        ledger::{CallId, LONG_BATCH, Purpose, SharedLedger, encode},
         probe::Probe,
     },
     schedule::ClientOp,
@@ -34,8 +34,6 @@ use crate::{
 const OPERATION_DOMAIN: u64 = 0x41;
 /// The time by which a call that polls for its result may exceed its timeout.
 const POLL_SLACK_NS: Ns = 25_000_000;
-/// The size of a rare burst of calls, which exceeds the part of a remote batch that a new leader takes.
-const LONG_BURST: u64 = 66;
 /// The most watches that a process has at a time.
 const WATCHES_MAX: usize = 2;
 
@@ -221,7 +219,7 @@ impl<'a, A: Application> Caller<'a, A> {
         let word = self.word(op, Choice::Burst);
         match word % 512 {
             _ if self.sizes.write_ns > 0 => 0,
-            0 if !self.sizes.is_calm => LONG_BURST,
+            0 if !self.sizes.is_calm => LONG_BATCH as u64,
             1..=24 => 1 + (word >> 16) % 4,
             _ => 0,
         }
@@ -393,6 +391,16 @@ impl<'a, A: Application> Caller<'a, A> {
             self.start_watch(&op);
         }
         self.write(&op, self.spare_session.take().map(Rc::new), Some(timeout_ns)).await
+    }
+
+    /// Starts a long batch of writes that are not in the schedule.
+    pub(super) fn start_long_batch(self: &Rc<Self>, word: u64) {
+        for number in 0..LONG_BATCH as u32 {
+            let call = kv::Call::Append { key: 0, value: word.wrapping_add(number.into()) };
+            let op = extra_operation(self.process, number, call);
+            let caller = Rc::clone(self);
+            self.tasks.spawn(Duty::Calls, async move { drop(caller.write(&op, None, None).await) });
+        }
     }
 
     pub(super) async fn open_spare_session(self: Rc<Self>) {

@@ -237,6 +237,15 @@ impl<A: Application> World<'_, A> {
             Incident::LoseReplies => {
                 return client.is_some_and(|client| self.prepare_lost_replies(client, word));
             }
+            Incident::LongBatch => {
+                // Slow disks cannot take such a batch within the timeouts.
+                let client = client.filter(|_| self.sizes.write_ns == 0);
+                return client.is_some_and(|client| {
+                    self.spawn_client(client, Duty::Calls, move |caller| async move {
+                        caller.start_long_batch(word);
+                    })
+                });
+            }
             Incident::StrayConnection => return self.connect_by_mistake(host, word),
             Incident::FailCapture => self.client_ledger().lock().fails_next_capture = true,
             Incident::Compare => return self.compare(),
