@@ -9,8 +9,8 @@ use std::{path::PathBuf, process::ExitCode};
 use clap::{Parser, Subcommand};
 use raft_kv::commands::Trouble;
 
-/// The place where `cargo build --release -p raft-kv` puts the server.
-const DEFAULT_KV: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/release/kv");
+/// The place where `cargo build --release -p raft-kv` puts the server in this workspace.
+const DEFAULT_KV: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/release/kv");
 
 /// The benchmarks of the key-value server.
 #[derive(Parser)]
