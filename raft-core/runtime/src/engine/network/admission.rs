@@ -1,8 +1,8 @@
 //! Decides when the requests of one client connection are passed to their groups.
 //!
 //! A small request can have a response of a whole frame, and its size is known only when it exists.
-//! The memory for responses is therefore bounded by the number of requests in flight. That number
-//! is a window, which grows while responses are small and shrinks when one is large.
+//! The memory for responses is therefore bounded by the number of reads and commands in flight. That
+//! number is a window, which grows while responses are small and shrinks when one is large.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -13,6 +13,7 @@ use bytes::BytesMut;
 use raft_core::{
     GroupId, Instant,
     client::{Answer, protocol::Operate},
+    rsm::Write,
 };
 
 use super::{
@@ -78,11 +79,14 @@ struct Key {
 struct Request {
     key: Key,
     kind: Kind,
+    /// The number of commands in a batch, or else 1.
+    weight: usize,
     is_retry: bool,
 }
 
 struct InFlight {
     kind: Kind,
+    weight: usize,
     reserved_bytes: usize,
     admitted_at: Instant,
 }
@@ -277,55 +281,56 @@ impl Admission {
     }
 
     fn admit(&mut self, now: Instant, request: Request, reservations: &mut Reservations) {
-        let Request { key, kind, .. } = request;
+        let Request { key, kind, weight, .. } = request;
         let window = &mut self.windows[kind];
         let reserved_bytes = window.latest_response_bytes;
 
-        window.in_flight += 1;
+        window.in_flight += weight;
         let queue = self.queues.entry(key.group).or_default();
-        queue.in_flight[kind] += 1;
+        queue.in_flight[kind] += weight;
         queue.reserved_bytes += reserved_bytes;
         reservations.add(key.group, reserved_bytes);
         self.reserved_bytes += reserved_bytes;
-        self.in_flight.insert(key, InFlight { kind, reserved_bytes, admitted_at: now });
+        self.in_flight.insert(key, InFlight { kind, weight, reserved_bytes, admitted_at: now });
     }
 
     /// Records that the response `frame` is being sent.
     pub(super) fn on_response(&mut self, frame: &[u8], reservations: &mut Reservations) {
         let (route, inner) = Route::split(frame);
-        let (key, has_result) = if let Some((tag, has_result)) = frame::response_head(inner) {
-            (key(route, tag.call.0), has_result)
+        let (key, results) = if let Some((tag, results)) = frame::response_head(inner) {
+            (key(route, tag.call.0), results)
         } else if let (Some(kind::OPERATED), body) = frame::split(inner)
             && let Ok(number) = postcard::from_bytes(body)
         {
-            (key(route, number), true)
+            (key(route, number), 1)
         } else {
             return;
         };
 
         let Some(kind) = self.release(key, reservations) else { return };
         // A redirect, for example, says nothing about the size of the results.
-        if !has_result {
+        if results == 0 {
             return;
         }
 
         let mut wanted = self.windows[kind].size;
         if self.has_waiting() {
-            wanted += 1;
+            wanted += results;
         }
         let window = &mut self.windows[kind];
-        window.size = wanted.min(WINDOW_BYTES / frame.len()).clamp(WINDOW_MIN, WINDOW_MAX[kind]);
+        let fitting = WINDOW_BYTES / frame.len().div_ceil(results);
+        window.size = wanted.min(fitting).clamp(WINDOW_MIN, WINDOW_MAX[kind]);
         window.latest_response_bytes = frame.len();
     }
 
     fn release(&mut self, key: Key, reservations: &mut Reservations) -> Option<Kind> {
-        let InFlight { kind, reserved_bytes, .. } = self.in_flight.remove(&key)?;
-        self.windows[kind].in_flight -= 1;
+        let InFlight { kind, weight, reserved_bytes, .. } = self.in_flight.remove(&key)?;
+        self.windows[kind].in_flight -= weight;
         self.reserved_bytes -= reserved_bytes;
         reservations.remove(key.group, reserved_bytes);
 
         let queue = self.queues.get_mut(&key.group)?;
-        queue.in_flight[kind] -= 1;
+        queue.in_flight[kind] -= weight;
         queue.reserved_bytes -= reserved_bytes;
         if queue.in_flight.0 == [0, 0] && queue.waiting.is_empty() {
             self.queues.remove(&key.group);
@@ -359,23 +364,27 @@ fn parse_request(frame: &[u8]) -> Option<Request> {
     let (route, inner) = Route::split(frame);
     if let (Some(kind::OPERATE), body) = frame::split(inner) {
         let (number, operation) = postcard::from_bytes(body).ok()?;
-        let request = Request { key: key(route, number), kind: Kind::Read, is_retry: false };
+        let request =
+            Request { key: key(route, number), kind: Kind::Read, weight: 1, is_retry: false };
         return matches!(operation, Operate::Piece(..)).then_some(request);
     }
 
     let (tag, request, rest) = frame::request_head(inner)?;
-    let kind = match request {
-        variant::WRITE => {
-            let write: u32 = postcard::from_bytes(rest).ok()?;
-            if !variant::COMMANDS.contains(&write) {
-                return None;
+    let (kind, weight) = match request {
+        variant::WRITE => match postcard::from_bytes(rest).ok()? {
+            variant::BATCH => {
+                let Ok(Write::<()>::Batch { commands, .. }) = postcard::from_bytes(rest) else {
+                    return None;
+                };
+                (Kind::Write, commands.len().max(1))
             }
-            Kind::Write
-        }
+            write if variant::COMMANDS.contains(&write) => (Kind::Write, 1),
+            _ => return None,
+        },
         variant::CHANGE | variant::MEMBERS | variant::AWAIT_EVENTS => return None,
-        _ => Kind::Read,
+        _ => (Kind::Read, 1),
     };
-    Some(Request { key: key(route, tag.call.0), kind, is_retry: tag.attempt > 1 })
+    Some(Request { key: key(route, tag.call.0), kind, weight, is_retry: tag.attempt > 1 })
 }
 
 /// Replaces a large request for a named group with the response that makes the client repeat it.
@@ -399,6 +408,7 @@ mod tests {
     use raft_core::{
         LogIndex, ReadRequest,
         client::{self, CallId, Tag, protocol::Frame},
+        rsm::{Response, SessionId},
     };
 
     use super::*;
@@ -443,6 +453,27 @@ mod tests {
         assert_eq!(respond(0..16, 10), 32);
         assert_eq!(respond(16..48, 10), 64);
         assert_eq!(respond(48..112, 1_000_000), 4);
+    }
+
+    #[test]
+    fn each_command_of_a_batch_counts() {
+        let reservations = &mut Reservations::default();
+        let mut admission = Admission::default();
+        let tag = |call| Tag { call: CallId(call), attempt: 1 };
+        for call in 0..10 {
+            let commands = vec![(); 8];
+            let write =
+                Write::Batch { session: SessionId(1), serial: 1, acknowledged: 0, commands };
+            let frame = routed(1, &Frame::Ask(tag(call), client::Request::Write(write).into()));
+            let admitted = admission.offer(START, frame[..].into(), Room::Plenty, reservations);
+            assert_eq!(admitted.is_some(), call < 2);
+        }
+
+        let responses = vec![Response::Reply(()); 8];
+        let answer = Answer::Batch { responses, window: 64, is_rest_unknown: false };
+        admission.on_response(&routed(1, &Frame::Answer(tag(0), answer.into())), reservations);
+        let admitted = std::iter::from_fn(|| admission.pop(START, Room::Plenty, reservations));
+        assert_eq!(admitted.count(), 2);
     }
 
     #[test]

@@ -331,17 +331,23 @@ pub(in crate::engine) fn request_head(frame: &[u8]) -> Option<(Tag, u32, &[u8])>
     Some((tag, variant, rest))
 }
 
-/// Returns the tag of the request to which `frame` responds, and whether `frame` has a reply or an
-/// answer of the state machine.
-pub(in crate::engine) fn response_head(frame: &[u8]) -> Option<(Tag, bool)> {
+/// Returns the tag of the request to which `frame` responds, and the number of the state machine's
+/// replies or answers in `frame`.
+pub(in crate::engine) fn response_head(frame: &[u8]) -> Option<(Tag, usize)> {
     match split(frame) {
         (Some(kind::ANSWER), body) => {
             let (tag, answer) = postcard::take_from_bytes(body).ok()?;
-            // `Written` with `Reply` or `Replayed`, `Read`, `Batch` and `Events`.
-            Some((tag, matches!(answer, [0, 0 | 1, ..] | [1 | 13 | 14, ..])))
+            let results = match answer {
+                // `Written` with `Reply` or `Replayed`, `Read` and `Events`.
+                [0, 0 | 1, ..] | [1 | 14, ..] => 1,
+                // `Batch`, which begins with the length of its list.
+                [13, list @ ..] => postcard::from_bytes(list).ok()?,
+                _ => 0,
+            };
+            Some((tag, results))
         }
         (Some(kind::CONTROL), body) => match Control::decode(body)? {
-            Control::Interface(tag, _) => Some((tag, false)),
+            Control::Interface(tag, _) => Some((tag, 0)),
             _ => None,
         },
         _ => None,
