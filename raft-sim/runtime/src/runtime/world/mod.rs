@@ -65,7 +65,7 @@ use super::{
 use crate::{
     evidence::Evidence,
     fault::fates::Fates,
-    oracle::{Checked, Defect, OracleLevel, OracleSetup, Oracles, Phase, Rule},
+    oracle::{Checked, Defect, Observation, OracleLevel, OracleSetup, Oracles, Phase, Rule},
     outcome::{FatesMet, LinHow, RunOptions, RunOutcome, RunStats},
     process::Promises,
     schedule::Schedule,
@@ -317,6 +317,7 @@ impl<'a, A: Application> World<'a, A> {
         let mut ledger = self.ledger.lock();
         ledger.set_clock(self.watch.events.saturating_sub(1), self.watch.now);
         self.watch.record_evidence(|| ledger.evidence.drain(..));
+        ledger.points.drain(..).for_each(|mark| self.watch.see(Observation::Met { mark }));
         if ledger.checks.is_empty() {
             return;
         }

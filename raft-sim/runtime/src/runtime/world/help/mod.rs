@@ -13,7 +13,7 @@ mod procedures;
 pub(super) use self::groups::delete_if_listed;
 use super::World;
 use crate::{
-    oracle::{Phase, coverage::Point},
+    oracle::{Observation, Phase, coverage::Point},
     runtime::Application,
 };
 
@@ -29,6 +29,6 @@ impl<A: Application> World<'_, A> {
     }
 
     pub(super) fn count(&mut self, point: Point) {
-        self.stats.marks[point as usize] += 1;
+        self.watch.see(Observation::Met { mark: point });
     }
 }
