@@ -139,8 +139,8 @@ impl Machine for Jobs {
         Vec::from_iter(lost).into_iter().for_each(|(_, job)| self.release(at, job));
     }
 
-    fn uses_calendar(&self) -> bool {
-        true
+    fn calendar_since(&self) -> Option<u32> {
+        Some(1)
     }
 
     fn calendar_deadline_ms(&self) -> Option<u64> {

@@ -5,6 +5,7 @@
 
 use super::{
     clock_entries::quiet_ns,
+    error::Stop,
     format::Format,
     machine::{Applying, Machine},
     recorded_node::RecordedNode,
@@ -12,7 +13,7 @@ use super::{
     timer::Suspension,
     write::calendar_entry,
 };
-use crate::{Instant, Node, ProposeError, Role, Term};
+use crate::{Instant, LogIndex, Node, ProposeError, Role, Term};
 
 const MILLISECOND_NS: u64 = 1_000_000;
 /// The least advance for which the leader appends an entry, which bounds their rate.
@@ -29,9 +30,10 @@ pub(super) struct Calendar {
     pub(super) unix_ms: u64,
     /// The deadline at a tick that the group has skipped. No tick runs while it stays the same.
     pub(super) skipped: Option<Option<u64>>,
-    /// The deadline after the last applied entry, if the state machine uses the calendar. Reports use this
-    /// copy, because they must not call a state machine that may have panicked.
-    deadline: Option<Option<u64>>,
+    /// [`Machine::calendar_since`] and the deadline after the last applied entry. Reports use these
+    /// copies, because they must not call a state machine that may have panicked.
+    since: Option<u32>,
+    deadline: Option<u64>,
     /// The deadline that the latest tick has failed to move. Not replicated.
     stuck_at: Option<u64>,
 }
@@ -39,6 +41,7 @@ pub(super) struct Calendar {
 /// The facts about the calendar that a leader needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct CalendarReport {
+    since: u32,
     unix_ms: u64,
     /// The time at which the state machine needs an entry.
     due_ms: Option<u64>,
@@ -46,7 +49,7 @@ pub(super) struct CalendarReport {
 
 impl Calendar {
     pub(super) fn new(machine: &impl Machine, unix_ms: u64, skipped: Option<Option<u64>>) -> Self {
-        let mut calendar = Self { unix_ms, skipped, deadline: None, stuck_at: None };
+        let mut calendar = Self { unix_ms, skipped, since: None, deadline: None, stuck_at: None };
         calendar.follow(machine);
         calendar
     }
@@ -54,24 +57,35 @@ impl Calendar {
     /// Records the state machine's deadline after an entry.
     #[inline(always)]
     pub(super) fn follow(&mut self, machine: &impl Machine) {
-        if machine.uses_calendar() {
-            self.deadline = Some(machine.calendar_deadline_ms());
+        if let Some(since) = machine.calendar_since() {
+            self.since = Some(since);
+            self.deadline = machine.calendar_deadline_ms();
         }
     }
 
     pub(super) fn report(&self) -> Option<CalendarReport> {
-        let due_ms = match self.deadline? {
+        let since = self.since?;
+        let due_ms = match self.deadline {
             deadline if self.skipped == Some(deadline) => None,
             Some(deadline) if self.stuck_at == Some(deadline) => {
                 Some(self.unix_ms.saturating_add(STUCK_MS))
             }
             deadline => deadline,
         };
-        Some(CalendarReport { unix_ms: self.unix_ms, due_ms })
+        Some(CalendarReport { since, unix_ms: self.unix_ms, due_ms })
     }
 }
 
 impl<M: Format> State<M> {
+    /// Fails if the group's version has no calendar. Newer code that has misstated its
+    /// [`Machine::calendar_since`] has then appended the entry, and runs a tick that this code lacks.
+    pub(super) fn check_calendar(&self, index: LogIndex) -> Result<(), Stop> {
+        if self.version == M::VERSION && self.calendar.since.is_none() {
+            return Err(Stop::NoCalendar { index, version: self.version });
+        }
+        Ok(())
+    }
+
     #[inline(never)]
     pub(super) fn advance_calendar(&mut self, at: &mut Applying, unix_ms: u64, skipped: bool) {
         // The clocks of a new leader's majority may be behind those of the previous one.
@@ -110,13 +124,21 @@ pub(super) struct CalendarEntries {
     agreed: Option<(Instant, u64)>,
     /// The latest time that this node has appended as the leader of a term.
     appended: (Term, u64),
+    /// The application version to which this node has proposed to raise the group as the leader of a term.
+    raised: (Term, u32),
     /// When to try again after the node has rejected an entry.
     retry_at: Instant,
 }
 
 impl CalendarEntries {
     pub(super) const fn new() -> Self {
-        Self { report: None, agreed: None, appended: (Term::ZERO, 0), retry_at: Instant(0) }
+        Self {
+            report: None,
+            agreed: None,
+            appended: (Term::ZERO, 0),
+            raised: (Term::ZERO, 0),
+            retry_at: Instant(0),
+        }
     }
 
     pub(super) const fn on_report(&mut self, report: Option<CalendarReport>) {
@@ -126,6 +148,23 @@ impl CalendarEntries {
     #[inline]
     pub(super) const fn is_used(&self) -> bool {
         self.report.is_some()
+    }
+
+    pub(super) fn on_raise_proposed(&mut self, term: Term, version: u32) {
+        self.raised = self.raised.max((term, version));
+    }
+
+    /// Returns whether the next entry of the leader of `term` is applied at a version that has the calendar.
+    /// The group has at least `version`.
+    pub(super) fn has_begun(&self, term: Term, version: u32) -> bool {
+        let (raised_in, raised) = self.raised;
+        let version = if raised_in == term { version.max(raised) } else { version };
+        self.report.is_some_and(|report| report.since <= version)
+    }
+
+    /// Returns the latest time that this node has appended, or 0.
+    pub(super) const fn appended_ms(&self) -> u64 {
+        self.appended.1
     }
 
     pub(super) fn has_deadline(&self) -> bool {
@@ -166,7 +205,7 @@ impl CalendarEntries {
     /// Returns when to call [`CalendarEntries::tick`], on the leader only.
     #[inline]
     pub(super) fn deadline(&self, node: &Node, is_out_of_space: bool) -> Option<Instant> {
-        let CalendarReport { unix_ms, due_ms } = self.report?;
+        let CalendarReport { unix_ms, due_ms, .. } = self.report?;
         let (at, agreed_ms) = self.agreed?;
         let is_in_flight = self.latest_ms(node) > unix_ms;
         if node.role() != Role::Leader || is_in_flight {

@@ -49,6 +49,15 @@ pub enum Stop {
         /// The reason why decoding failed.
         error: FormatError,
     },
+    /// The entry has the calendar time, which this code does not use. Start the node with the code of the
+    /// leader that has appended the entry.
+    #[non_exhaustive]
+    NoCalendar {
+        /// The index of the entry.
+        index: LogIndex,
+        /// The application version of the group and of this code.
+        version: u32,
+    },
     /// A job for the state machine was lost or reordered. Restart the node.
     Gap {
         /// The index of the next entry to apply.
@@ -89,6 +98,11 @@ impl fmt::Display for Stop {
                 "this code cannot decode the command in entry {index}: {error}. The log is kept; \
                  start this node with the release that wrote the command, or with one that can \
                  decode it"
+            ),
+            Self::NoCalendar { index, version } => write!(
+                f,
+                "entry {index} has the calendar time, which this code of version {version} does not \
+                 use, so the `calendar_since` of a newer release is too low; upgrade this node"
             ),
             Self::Gap { expected, found } => {
                 write!(

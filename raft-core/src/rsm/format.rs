@@ -385,8 +385,8 @@ macro_rules! forward_machine {
             self.0.replicated_tick(at);
         }
 
-        fn uses_calendar(&self) -> bool {
-            self.0.uses_calendar()
+        fn calendar_since(&self) -> Option<u32> {
+            self.0.calendar_since()
         }
 
         fn calendar_tick(&mut self, at: &Applying, unix_ms: u64) {

@@ -143,10 +143,11 @@ pub trait Machine {
     /// the deadline or [`Replica::raise_version`](super::Replica::raise_version) is called.
     fn replicated_tick(&mut self, _at: &Applying) {}
 
-    /// Whether the state machine needs the date and the time of day. The default is `false`, and
-    /// [`Machine::calendar_tick`] then never runs. Only `raft-runtime` supplies that time.
-    fn uses_calendar(&self) -> bool {
-        false
+    /// Returns the first [`Machine::VERSION`] that needs the date and the time of day.
+    /// [`Machine::calendar_tick`] runs only once the group has reached that version, and never with the
+    /// default, `None`. Only `raft-runtime` supplies that time.
+    fn calendar_since(&self) -> Option<u32> {
+        None
     }
 
     /// Receives the calendar time, in milliseconds since 1970, and does the work that is due by then. Store

@@ -429,7 +429,11 @@ impl<M: Format> ProtocolHalf<M> {
     pub fn write(&mut self, now: Instant, write: &Write<M::Command>) -> Result<Ticket, WriteError> {
         self.now = self.now.max(now);
         let payload = self.encode(write)?;
-        Ok(self.node.propose(now, payload)?)
+        let ticket = self.node.propose(now, payload)?;
+        if let Write::RaiseVersion(version) = write {
+            self.calendar.on_raise_proposed(self.node.term(), *version);
+        }
+        Ok(ticket)
     }
 
     /// Proposes an entry that rejects the session's write with the given sequence number, unless
@@ -620,8 +624,12 @@ impl<M: Format> ProtocolHalf<M> {
     /// Brings the calendar time up to date before a command, and fails while that time is unknown.
     #[inline]
     fn append_calendar(&mut self) -> Result<(), WriteError> {
-        if !self.needs_calendar() {
+        if !self.calendar.is_used() || self.node.role() != Role::Leader {
             return Ok(());
+        }
+        if !self.needs_calendar() {
+            // An entry of an earlier term may start the calendar.
+            return if self.knows_whole_log() { Ok(()) } else { Err(self.not_yet()) };
         }
         let agreed_ms = self.calendar.agreed_ms(self.now).ok_or_else(|| self.not_yet())?;
         Ok(self.calendar.append(self.now, agreed_ms, &mut self.node)?)
@@ -836,13 +844,19 @@ impl<M: Format> ProtocolHalf<M> {
 /// The calendar and the feed. They are public only for `raft-runtime`.
 #[doc(hidden)]
 impl<M: Format> ProtocolHalf<M> {
-    /// Returns whether this node leads a group whose state machine uses the calendar, and whose members all
-    /// know its entries.
+    /// Returns whether this node leads a group whose application version has the calendar, and whose members
+    /// all know its entries.
     #[inline]
     pub fn needs_calendar(&self) -> bool {
         self.calendar.is_used()
             && self.node.role() == Role::Leader
             && self.rules.next(self.node.term()).0.is_some()
+            && self.calendar.has_begun(self.node.term(), self.next_encoding().0)
+    }
+
+    /// Returns the latest calendar time that this node has appended, or 0.
+    pub const fn calendar_appended_ms(&self) -> u64 {
+        self.calendar.appended_ms()
     }
 
     /// Returns whether commands are rejected until [`ProtocolHalf::set_calendar`] has supplied the time.

@@ -236,6 +236,7 @@ impl<M: Format> State<M> {
                 Ok(None)
             }
             Ok(Record::Calendar(unix_ms)) => {
+                self.check_calendar(at.entry)?;
                 self.keys.expire(self.clock);
                 self.advance_calendar(at, unix_ms, skipped);
                 Ok(None)

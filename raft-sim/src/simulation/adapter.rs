@@ -210,8 +210,8 @@ impl<R: Release> Machine for Adapter<R> {
         without_events(at, self.machine.get_mut().tick(at));
     }
 
-    fn uses_calendar(&self) -> bool {
-        self.machine.borrow().calendar_deadline().is_ok_and(|deadline| deadline.is_some())
+    fn calendar_since(&self) -> Option<u32> {
+        self.machine.borrow().calendar_since().unwrap_or_default()
     }
 
     fn calendar_tick(&mut self, at: &Applying, unix_ms: u64) {
@@ -220,7 +220,7 @@ impl<R: Release> Machine for Adapter<R> {
     }
 
     fn calendar_deadline_ms(&self) -> Option<u64> {
-        self.machine.borrow().calendar_deadline().unwrap_or_default().flatten()
+        self.machine.borrow().calendar_deadline().unwrap_or_default()
     }
 
     fn command_frees_space(command: &Self::Command) -> bool {

@@ -92,11 +92,12 @@ impl<M, F: Format + Replicated + Send> Instance for Running<M, F> {
         call("`replicated_tick`", || self.machine.replicated_tick(at))
     }
 
-    fn calendar_deadline(&self) -> Checked<Option<Option<u64>>> {
-        if !call("`uses_calendar`", || self.machine.uses_calendar())? {
-            return Ok(None);
-        }
-        call("`calendar_deadline_ms`", || Some(self.machine.calendar_deadline_ms()))
+    fn calendar_since(&self) -> Checked<Option<u32>> {
+        call("`calendar_since`", || self.machine.calendar_since())
+    }
+
+    fn calendar_deadline(&self) -> Checked<Option<u64>> {
+        call("`calendar_deadline_ms`", || self.machine.calendar_deadline_ms())
     }
 
     fn calendar_tick(&mut self, at: &Applying, unix_ms: u64) -> Checked {

@@ -160,8 +160,8 @@ pub(super) trait Instance: Send {
     fn end_session(&mut self, at: &Applying, session: SessionId) -> Checked;
     fn deadline(&self) -> Checked<Option<u64>>;
     fn tick(&mut self, at: &Applying) -> Checked;
-    /// Returns `None` unless the state machine uses the calendar.
-    fn calendar_deadline(&self) -> Checked<Option<Option<u64>>>;
+    fn calendar_since(&self) -> Checked<Option<u32>>;
+    fn calendar_deadline(&self) -> Checked<Option<u64>>;
     fn calendar_tick(&mut self, at: &Applying, unix_ms: u64) -> Checked;
     fn answer(&self, query: &Encoded) -> Checked<Encoded>;
 

@@ -360,8 +360,8 @@ impl<'a> Run<'a> {
 
         let wire = self.code().types.wire();
         let deadline = self.machine()?.deadline()?;
-        let deadline = match self.machine()?.calendar_deadline()? {
-            Some(calendar) => Encoded::of(&(deadline, calendar), wire)?,
+        let deadline = match self.machine()?.calendar_since()? {
+            Some(_) => Encoded::of(&(deadline, self.machine()?.calendar_deadline()?), wire)?,
             None => Encoded::of(&deadline, wire)?,
         };
         let deadline = (!self.is_old).then_some(deadline);

@@ -278,7 +278,7 @@ const fn consequence(is_export: bool) -> &'static str {
 
 const fn advice_for(stop: &Stop) -> &'static str {
     match stop {
-        Stop::Undecodable { .. } | Stop::NewerVersion { .. } => "",
+        Stop::Undecodable { .. } | Stop::NewerVersion { .. } | Stop::NoCalendar { .. } => "",
         _ => {
             ". docs/operate/repair.md describes how to fix or skip a command that crashes the \
              state machine"

@@ -132,8 +132,8 @@ impl<M: DiskMachine> Machine for OnDisk<M> {
         let _ = self.change("replicated_tick", |machine| machine.replicated_tick(at));
     }
 
-    fn uses_calendar(&self) -> bool {
-        self.machine.uses_calendar()
+    fn calendar_since(&self) -> Option<u32> {
+        self.machine.calendar_since()
     }
 
     fn calendar_tick(&mut self, at: &Applying, unix_ms: u64) {

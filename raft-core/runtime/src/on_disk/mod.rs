@@ -113,9 +113,9 @@ pub trait DiskMachine: Send + 'static {
         Ok(())
     }
 
-    /// Returns whether [`Self::calendar_tick`] is to run.
-    fn uses_calendar(&self) -> bool {
-        false
+    /// Returns the first version at which [`Self::calendar_tick`] is to run, or `None` for never.
+    fn calendar_since(&self) -> Option<u32> {
+        None
     }
 
     /// Receives the calendar time in milliseconds since 1970, and does the work that is due by then in the

@@ -158,8 +158,8 @@ impl<M: Format + Replicated> Machine for Probe<M> {
         self.machine.replicated_deadline_ns()
     }
 
-    fn uses_calendar(&self) -> bool {
-        self.machine.uses_calendar()
+    fn calendar_since(&self) -> Option<u32> {
+        self.machine.calendar_since()
     }
 
     fn calendar_tick(&mut self, at: &Applying, unix_ms: u64) {

@@ -169,8 +169,8 @@ impl<const VERSION: u32> Machine for State<VERSION> {
         }
     }
 
-    fn uses_calendar(&self) -> bool {
-        self.unix_ms.is_some()
+    fn calendar_since(&self) -> Option<u32> {
+        self.unix_ms.and(Some(1))
     }
 
     fn calendar_tick(&mut self, at: &Applying, unix_ms: u64) {

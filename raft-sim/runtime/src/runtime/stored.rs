@@ -119,8 +119,8 @@ impl<M: Format + Replicated + Send> DiskMachine for Stored<M> {
         Ok(())
     }
 
-    fn uses_calendar(&self) -> bool {
-        self.machine.uses_calendar()
+    fn calendar_since(&self) -> Option<u32> {
+        self.machine.calendar_since()
     }
 
     fn calendar_tick(&mut self, at: &Applying, unix_ms: u64) -> DiskResult<()> {

@@ -67,8 +67,8 @@ impl Machine for Diary {
         self.owners.remove(&session);
     }
 
-    fn uses_calendar(&self) -> bool {
-        true
+    fn calendar_since(&self) -> Option<u32> {
+        Some(1)
     }
 
     fn calendar_tick(&mut self, at: &Applying, unix_ms: u64) {

@@ -20,8 +20,8 @@ machine!(
         assert!(alarm.unix_ms > 0, "the time precedes the first command");
         *alarm.due_ms.get_or_insert(alarm.unix_ms + WEEK_MS)
     },
-    fn uses_calendar(&self) -> bool {
-        true
+    fn calendar_since(&self) -> Option<u32> {
+        Some(1)
     },
     fn calendar_tick(&mut self, _: &Applying, unix_ms: u64) {
         self.unix_ms = unix_ms;

@@ -133,6 +133,24 @@ release!(ForgetsNeeds { balance, limit }, Appended, |command| match command {
     const VERSION: u32 = 2;
     const ENCODING: Encoding = Encoding::Postcard;
 );
+release!(Dated { balance, limit }, Command, amount;
+    const VERSION: u32 = 2;
+    fn calendar_since(&self) -> Option<u32> {
+        Some(2)
+    }
+    fn calendar_tick(&mut self, _: &Applying, _: u64) {
+        self.balance |= 1 << 10;
+    }
+);
+release!(Backdated { balance, limit }, Command, amount;
+    const VERSION: u32 = 2;
+    fn calendar_since(&self) -> Option<u32> {
+        Some(1)
+    }
+    fn calendar_tick(&mut self, _: &Applying, _: u64) {
+        self.balance |= 1 << 10;
+    }
+);
 release!(Moving { balance, limit }, Command, amount;
     const VERSION: u32 = 2;
     const ENCODING: Encoding = Encoding::CborSince(2);

@@ -3,8 +3,8 @@
 use raft_runtime::{Handle, Health, Maintenance, ReadLevel, Runtime};
 
 use super::{
-    Appended, Command, First, ForgetsNeeds, MovedAndReordered, Moving, Reordered, new_site,
-    take_snapshot,
+    Appended, Backdated, Command, Dated, First, ForgetsNeeds, MovedAndReordered, Moving, Reordered,
+    Usual, new_site, take_snapshot,
 };
 use crate::{
     harness::{SHORT_TIMEOUT, until},
@@ -109,6 +109,41 @@ fn old_code_waits_at_a_command_whose_needs_was_forgotten() {
         until(|| local().is_ok_and(|balance| balance == 501));
         upgraded.shutdown().wait().unwrap();
     }
+}
+
+#[test]
+fn the_calendar_of_a_later_release_begins_at_the_entry_that_raises_the_version() {
+    let site = new_site(3);
+    let old = [2, 3].map(|id| site.start::<Usual>(id).unwrap());
+    let new = site.start::<Dated>(1).unwrap();
+    until(|| new.admin().transfer_to(1).wait().is_ok());
+    assert_eq!(new.write(Command::Deposit(1)).wait().unwrap(), 1);
+
+    let _upgraded = [2, 3].map(|id| {
+        let server = &old[id as usize - 2];
+        until(|| server.read(()).level(ReadLevel::Local).wait().is_ok_and(|balance| balance == 1));
+        server.shutdown().wait().unwrap();
+        site.start::<Dated>(id).unwrap()
+    });
+    assert_eq!(new.write(Command::Deposit(1)).wait().unwrap(), 2);
+
+    until(|| new.admin().raise_version().wait().is_ok());
+    assert_eq!(new.write(Command::Deposit(1)).wait().unwrap(), 1_027);
+}
+
+#[test]
+fn old_code_waits_at_a_calendar_that_has_begun_too_early() {
+    let site = new_site(3);
+    let old = [2, 3].map(|id| site.start::<Usual>(id).unwrap());
+    let new = site.start::<Backdated>(1).unwrap();
+    until(|| new.admin().transfer_to(1).wait().is_ok());
+    assert_eq!(new.write(Command::Deposit(1)).wait().unwrap(), 1_025);
+
+    until(|| old[0].health().wait().unwrap() == Health::Failed);
+    old[0].shutdown().wait().unwrap();
+    let upgraded = site.start::<Backdated>(2).unwrap();
+    let local = || upgraded.read(()).level(ReadLevel::Local).wait();
+    until(|| local().is_ok_and(|balance| balance == 1_025));
 }
 
 #[test]
