@@ -136,7 +136,8 @@ impl FromStr for EventId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Gap {
-    /// Events have been compacted, and only those after this position are left.
+    /// The feed has only the events after this position, because earlier ones have been compacted or
+    /// precede the upgrade from 0.2.0.
     Behind(Position),
     /// The cluster has never been at the reader's position.
     UnknownPosition,
@@ -330,6 +331,12 @@ pub struct EventPage {
 
 /// The feed of a replica.
 impl EventLog<Bytes> {
+    /// Creates a feed that lacks the events up to the call with `index`.
+    pub(super) const fn starting_after(index: LogIndex) -> Self {
+        let start = Position::end_of(index.0);
+        Self::new(EventBounds::new(start, start))
+    }
+
     pub(super) fn is_unused(&self) -> bool {
         self.bounds == EventBounds::default()
     }
@@ -379,7 +386,8 @@ impl<M: Format> State<M> {
     #[inline]
     pub(super) fn collect_events(&mut self, at: &mut Applying) {
         let emitted = at.emitted.get_mut();
-        // Until the group has adopted the rules, a member may be unable to store the feed.
+        // Until the group has adopted the rules, a member may be unable to store the feed. The adoption
+        // leaves a gap for the events that are dropped here.
         if !emitted.is_empty() && self.rules.is_some() {
             append(&mut self.feed, self.clock, core::mem::take(emitted));
         }
@@ -401,6 +409,7 @@ mod tests {
     use alloc::vec;
 
     use super::*;
+    use crate::rsm::{Adoption, Encoding, Plain, machines::Counter, rules::Adopt};
 
     const CLUSTER: ClusterId = ClusterId(7);
 
@@ -440,6 +449,30 @@ mod tests {
         let floor = Position { revision: 2, number: 0 };
         assert_eq!(page(&feed, Position::end_of(1)), Err(Gap::Behind(floor)));
         assert_eq!(page(&feed, floor).map(|events| events[0]), Ok((3, 0)));
+    }
+
+    #[test]
+    fn only_a_group_that_is_older_than_the_rules_begins_with_a_gap() {
+        let emit = |state: &mut State<_>, index| {
+            let mut at = Applying::at(LogIndex(index), 0);
+            at.emit_encoded(vec![0].into());
+            state.collect_events(&mut at);
+        };
+
+        let mut old = State::new(Plain(Counter::default()));
+        emit(&mut old, 2);
+        old.adopt(LogIndex(3), Adopt::new(Adoption::EXISTING, Encoding::Auto)).unwrap();
+        emit(&mut old, 4);
+        assert_eq!(page(&old.feed, Position::default()), Err(Gap::Behind(Position::end_of(3))));
+        assert_eq!(page(&old.feed, Position::end_of(3)), Ok(vec![(4, 1)]));
+
+        for encoding in [Encoding::Cbor, Encoding::Postcard] {
+            let mut new = State::new(Plain(Counter::default()));
+            let terms = Adoption { is_new: true, ..Adoption::EXISTING };
+            new.adopt(LogIndex(3), Adopt::new(terms, encoding)).unwrap();
+            emit(&mut new, 4);
+            assert_eq!(page(&new.feed, Position::default()), Ok(vec![(4, 1)]));
+        }
     }
 
     #[test]

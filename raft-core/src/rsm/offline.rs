@@ -271,7 +271,7 @@ impl LogSurvey {
 #[must_use]
 pub fn starts_with_cbor(entries: &Entries) -> bool {
     let mut records = entries.iter().filter_map(|next| record_of(next.entry));
-    records.any(|record| matches!(record, Record::Adopt(adopt) if adopt.has_only_cbor))
+    records.any(|record| matches!(record, Record::Adopt(adopt) if adopt.has_only_cbor()))
 }
 
 fn record_of(entry: &Entry) -> Option<Record<'_>> {

@@ -7,6 +7,7 @@
 //! - Each call of the state machine has an index of its own.
 //! - An [implicit session](super::implicit_nonce) owns nothing.
 //! - A session caches replies of any size, and may have 4,096 writes in flight.
+//! - The feed keeps the events that the state machine emits.
 //! - CBOR has the syntax [`Syntax::Cbor`].
 
 use bytes::Bytes;
@@ -37,16 +38,34 @@ impl Adoption {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Adopt {
     pub(super) version: u32,
-    /// Whether the group has only ever used CBOR, whatever its programs declare.
-    pub(super) has_only_cbor: bool,
+    pub(super) past: Past,
 }
 
-codec!(struct Adopt { version, has_only_cbor });
+codec!(struct Adopt { version, past });
+
+/// Whether a group may have applied commands before it adopts the rules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Past {
+    Existing,
+    /// The group only ever uses CBOR, whatever its programs declare.
+    NewInCbor,
+    NewInPostcard,
+}
+
+codec!(enum Past { 0 Existing {}, 1 NewInCbor {}, 2 NewInPostcard {} });
 
 impl Adopt {
     pub(super) fn new(terms: Adoption, encoding: Encoding) -> Self {
-        let is_cbor = encoding.new_syntax(terms.version) != Syntax::Postcard;
-        Self { version: terms.version, has_only_cbor: terms.is_new && is_cbor }
+        let past = match encoding.new_syntax(terms.version) {
+            _ if !terms.is_new => Past::Existing,
+            Syntax::Postcard => Past::NewInPostcard,
+            _ => Past::NewInCbor,
+        };
+        Self { version: terms.version, past }
+    }
+
+    pub(super) fn has_only_cbor(self) -> bool {
+        self.past == Past::NewInCbor
     }
 }
 
@@ -114,8 +133,9 @@ impl RulesInLog {
     /// at that entry.
     pub(super) fn next(&self, term: Term) -> (Option<Adopted>, u32) {
         match self.appended {
-            Some((appended_in, Adopt { version, has_only_cbor })) if appended_in == term => {
-                (self.applied.or(Some(Adopted { has_only_cbor, has_types: false })), version)
+            Some((appended_in, adopt)) if appended_in == term => {
+                let adopted = Adopted { has_only_cbor: adopt.has_only_cbor(), has_types: false };
+                (self.applied.or(Some(adopted)), adopt.version)
             }
             _ => (self.applied, FIRST_VERSION),
         }

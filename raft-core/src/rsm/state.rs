@@ -22,7 +22,7 @@ use super::{
     machine::{Applying, ChangedKeys, SessionId},
     replies::{CachedReply, ReplyEncoder},
     response::{Refusal, Response},
-    rules::{Adopt, Rules, syntax_of},
+    rules::{Adopt, Past, Rules, syntax_of},
     sessions::{Session, Sessions},
     timer::{Suspension, Timer},
     watch::{Cause, Effects, Ended},
@@ -329,14 +329,18 @@ impl<M: Format> State<M> {
         Ok(())
     }
 
-    fn adopt(&mut self, index: LogIndex, adopt: Adopt) -> Result<(), Stop> {
+    pub(super) fn adopt(&mut self, index: LogIndex, adopt: Adopt) -> Result<(), Stop> {
         self.raise_version(adopt.version)?;
 
         if self.rules.is_none() {
-            let has_only_cbor = adopt.has_only_cbor;
+            let has_only_cbor = adopt.has_only_cbor();
             self.rules = Some(Rules { since: index, has_only_cbor, types: Bytes::new() });
             self.calls = Calls::numbered_after(index);
             self.limits.on_adoption();
+            // No replica knows whether events have been dropped, because older snapshots cannot record it.
+            if adopt.past == Past::Existing {
+                self.feed = EventLog::starting_after(index);
+            }
         }
         Ok(())
     }

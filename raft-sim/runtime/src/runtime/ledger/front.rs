@@ -2,7 +2,7 @@
 
 use raft_core::{
     NodeId,
-    rsm::{EventId, Refusal, SessionId},
+    rsm::{EventId, Gap, Refusal, SessionId},
 };
 use raft_runtime::Error;
 
@@ -183,6 +183,13 @@ impl Ledger {
                 (expected != Some(*event)).then(|| {
                     format!("read the event {event:?} at {}, and not {expected:?}", after.position)
                 })
+            }
+            // The cluster has been restored from a backup that precedes the rules. The next event shows
+            // whether the gap hides one.
+            Err(Error::Gap(Gap::Behind(start))) if cursor.after == EventId::default() => {
+                cursor.after = (*start).into();
+                self.front.cursor = *cursor;
+                None
             }
             // No run emits enough to compact the feed.
             Err(error @ (Error::Gap(_) | Error::UnreadableEvent(_))) => {
