@@ -10,6 +10,7 @@ use core::fmt;
 use bytes::Bytes;
 
 use super::{
+    feed::EventLog,
     format::{Format, FormatError},
     job::Task,
     machine::HostFailure,
@@ -81,16 +82,19 @@ pub struct ComparisonPoint {
 pub struct PendingDigest<M: Format> {
     pub point: ComparisonPoint,
     pub(super) state: Result<StateDigest<M::Capture>, DigestFailure>,
+    pub(super) feed: EventLog<Bytes>,
 }
 
 impl<M: Format> PendingDigest<M> {
-    /// Returns whether [`PendingDigest::finish`] reads the whole state, and so may block or panic.
+    /// Returns whether [`PendingDigest::finish`] reads the whole state or a feed, and so may block or panic.
     pub const fn is_slow(&self) -> bool {
-        matches!(self.state, Ok(StateDigest::Pieces(_)))
+        matches!(self.state, Ok(StateDigest::Pieces(_))) || self.feed.bytes() > 0
     }
 
     pub fn finish(self) -> Result<FinishedDigest, DigestFailure> {
-        FinishedDigest::of_state::<M>(self.state?)
+        let state = FinishedDigest::of_state::<M>(self.state?)?;
+        let bytes = state.bytes.saturating_add(self.feed.bytes());
+        Ok(FinishedDigest { feed: self.feed.digest(), bytes, ..state })
     }
 }
 
@@ -102,7 +106,9 @@ pub struct FinishedDigest {
     /// A digest of the same bytes in any order, for a state machine whose hash tables may show in its
     /// bytes. A reload in place cannot reveal those, because a table that is cleared keeps its order.
     pub unordered: Option<u64>,
-    /// The number of hashed bytes, which is 0 if the state machine has computed the digest itself.
+    /// The digest of the feed's events, which the other two digests leave out. It is 0 without events.
+    pub feed: u64,
+    /// The number of hashed bytes, without those of a state machine that has computed the digest itself.
     pub bytes: u64,
 }
 
@@ -114,7 +120,9 @@ impl FinishedDigest {
 
     fn of_state<M: Format>(state: StateDigest<M::Capture>) -> Result<Self, DigestFailure> {
         let mut pieces = match state {
-            StateDigest::Value(value) => return Ok(Self { value, unordered: None, bytes: 0 }),
+            StateDigest::Value(value) => {
+                return Ok(Self { value, unordered: None, feed: 0, bytes: 0 });
+            }
             StateDigest::Pieces(pieces) => pieces,
         };
 
@@ -123,16 +131,22 @@ impl FinishedDigest {
         for piece in pieces.by_ref() {
             digest.update(&piece);
             if let Some(sum) = &mut unordered {
-                *sum =
-                    piece.iter().fold(*sum, |sum, byte| sum.wrapping_add(mix(1, (*byte).into())));
+                *sum = add_unordered(*sum, &piece);
             }
         }
 
         match M::capture_failure(&pieces) {
             Some(failure) => Err(DigestFailure::Failed(failure)),
-            None => Ok(Self { bytes: digest.len_bytes(), value: digest.finish(), unordered }),
+            None => {
+                Ok(Self { bytes: digest.len_bytes(), value: digest.finish(), unordered, feed: 0 })
+            }
         }
     }
+}
+
+/// Adds `bytes` to a digest that does not depend on their order.
+pub(super) fn add_unordered(sum: u64, bytes: &[u8]) -> u64 {
+    bytes.iter().fold(sum, |sum, byte| sum.wrapping_add(mix(1, (*byte).into())))
 }
 
 /// The job that follows the entry of a comparison.

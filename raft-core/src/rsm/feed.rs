@@ -7,13 +7,14 @@ use bytes::Bytes;
 
 use super::{
     codec::{Codec, codec},
+    comparison::add_unordered,
     format::{Format, FormatError},
     keyed::expiry_after,
     machine::Applying,
     pieces::Pieces,
     state::State,
 };
-use crate::{ClusterId, LogIndex};
+use crate::{ClusterId, LogIndex, base::rng::mix};
 
 // Replicas must evict the same events, so these constants must never change.
 const BYTES_MIN: u64 = 16 << 20;
@@ -339,6 +340,14 @@ impl EventLog<Bytes> {
 
     pub(super) fn is_unused(&self) -> bool {
         self.bounds == EventBounds::default()
+    }
+
+    /// Returns a digest of the events, which is 0 if there are none. The order of the bytes within an event
+    /// does not count, because it may be that of a hash table.
+    pub(super) fn digest(&self) -> u64 {
+        self.events.iter().fold(0, |digest, Logged { position, event, .. }| {
+            mix(mix(digest, position.revision), add_unordered(0, event))
+        })
     }
 
     pub(super) fn page(&self, request: PageRequest) -> Result<EventPage, Gap> {

@@ -123,6 +123,7 @@ impl<M: Format> MachineHalf<M> {
         point: ComparisonPoint,
         state: Result<StateDigest<M::Capture>, DigestFailure>,
     ) {
-        self.events.push_back(Event::Digest(Box::new(PendingDigest { point, state })));
+        let feed = self.state.feed.clone();
+        self.events.push_back(Event::Digest(Box::new(PendingDigest { point, state, feed })));
     }
 }

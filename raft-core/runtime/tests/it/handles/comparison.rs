@@ -9,8 +9,8 @@ use std::{
 };
 
 use raft_runtime::{
-    Applying, Comparison, Config, ConfigAction, ConfigChange, Error, GroupConfig, Handle, Health,
-    LogIndex, Machine, Never, NodeId, NotCompared, ReadLevel, Replicated,
+    Applying, Comparison, Config, ConfigAction, ConfigChange, Emits, Error, GroupConfig, Handle,
+    Health, LogIndex, Machine, Never, NodeId, NotCompared, ReadLevel, Replicated,
     machines::{Kv, KvCommand},
     start, start_with_format,
 };
@@ -164,6 +164,46 @@ async fn join_all<T: Send + 'static>(calls: impl Iterator<Item = raft_runtime::C
         if pending.is_empty() { std::task::Poll::Ready(()) } else { std::task::Poll::Pending }
     })
     .await;
+}
+
+/// Emits a hash table for each command. A query changes the later events of the one replica that runs it.
+#[derive(Default, Serialize, Deserialize)]
+struct Herald {
+    count: u64,
+    #[serde(skip)]
+    drift: Cell<u64>,
+}
+
+impl Emits for Herald {
+    type Event = HashMap<u64, u64>;
+}
+
+impl Machine for Herald {
+    type Command = ();
+    type Reply = ();
+    type Query = u64;
+    type Answer = ();
+
+    fn apply(&mut self, at: &Applying, (): ()) {
+        self.count += 1;
+        Self::emit(at, &(0..20).map(|key| (key, key + self.drift.get())).collect());
+    }
+
+    fn query(&self, drift: u64) {
+        self.drift.set(drift);
+    }
+}
+
+#[test]
+fn other_events_are_a_difference_but_the_order_of_their_hash_tables_is_not() {
+    let cluster = Cluster::<Herald>::start(3, start);
+    cluster[1].write(()).wait().unwrap();
+    assert!(!compare_all(&cluster[1]).has_difference());
+
+    cluster[3].read(1).level(ReadLevel::Local).wait().unwrap();
+    cluster[1].write(()).wait().unwrap();
+    assert!(compare_all(&cluster[1]).has_difference());
+    until(|| cluster[3].health().wait().unwrap() == Health::Diverged);
 }
 
 #[test]

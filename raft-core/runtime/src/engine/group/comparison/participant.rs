@@ -182,13 +182,14 @@ fn compute<F: Format>(
 
     let state_bytes = result.as_ref().map_or(0, |digest| digest.bytes);
     let outcome = match result {
-        Ok(FinishedDigest { value, unordered, .. }) => {
+        Ok(FinishedDigest { value, unordered, feed, .. }) => {
             let reload = match check {
                 Some(check) => check.finish::<F>(value),
                 None if F::HAS_CANONICAL_DIGEST => Reload::Survives,
                 None => Reload::NotChecked,
             };
-            Ok(Digest { index: point.index, code, value, unordered, reload })
+            let unordered = unordered.map(|state| state ^ feed);
+            Ok(Digest { index: point.index, code, value: value ^ feed, unordered, reload })
         }
         Err(DigestFailure::Missed) => Err(NotCompared::Missed),
         Err(DigestFailure::Stopped) => Err(NotCompared::Stopped),
