@@ -471,6 +471,26 @@ points! {
     CatalogueAsked => "catalogue-asked",
     /// A host applied a change of a row of the catalogue.
     CatalogueRead => "catalogue-read",
+    /// The leader of the hosts proposed where a group was to run.
+    GroupPlaced => "group-placed",
+    /// A host asked to create a group without the initial members that were down.
+    HostsExcused => "hosts-excused",
+    /// A host told a caller that the catalogue did not list its group.
+    GroupUnlisted => "group-unlisted",
+    /// A replica asked for the leadership, because its host was to lead.
+    LeadershipRequested => "leadership-requested",
+    /// A leader began a transfer to the replica that had asked for it.
+    LeadershipReturned => "leadership-returned",
+    /// A leader took a write with an idempotency key.
+    KeyedWriteTaken => "keyed-write-taken",
+    /// A leader responded to a repeated write with the stored reply.
+    ReplyRepeated => "reply-repeated",
+    /// A reader of the feed began to wait for an event.
+    ReaderWaits => "reader-waits",
+    /// A leader sent events to a reader of the feed.
+    EventsSent => "events-sent",
+    /// A leader appended the calendar time.
+    CalendarAdvanced => "calendar-advanced",
     /// A host started a replica that it had loaded.
     ReplicaStarted => "replica-started",
     /// A replica reported that it still waited for its role or its data.

@@ -9,7 +9,7 @@ use std::{collections::VecDeque, fmt, sync::Arc};
 use raft_core::{
     ChangeError, ConfigAction, LogIndex, NodeId,
     client::SessionEnd,
-    rsm::{FormatError, SessionId, Stop},
+    rsm::{FormatError, Position, SessionId, Stop},
     server::Remark,
 };
 
@@ -141,6 +141,14 @@ decisions! {
         "this node hands {} over to {successor}, because {lag}",
         if *is_named { "the leadership of a named group" } else { "leadership" };
 
+    // Idempotency keys, the feed and the calendar.
+    KeyedWriteTaken => SILENT, "this leader takes a write with an idempotency key";
+    ReplyRepeated => SILENT, "this leader responds to a repeated write with the stored reply";
+    ReaderWaits { after: Position } => SILENT, "a reader waits for an event after {after}";
+    EventsSent { count: usize, last: Position } => SILENT,
+        "this leader sends a reader the events up to {last}, {count} in all";
+    CalendarAdvanced { unix_ms: u64 } => SILENT, "this leader appends the calendar time {unix_ms}";
+
     // The comparison of replicas.
     StatesCompared { summary: String } => INFO, "{summary}";
     StatesDiffer { index: LogIndex, findings: String } => ERROR,
@@ -200,6 +208,13 @@ decisions! {
     CatalogueAsked { leader: NodeId, change: &'static str } => SILENT,
         "this host asks {leader} to change the catalogue: {change}";
     CatalogueRead => SILENT, "this host has applied a change of the group's row in the catalogue";
+    GroupPlaced { hosts: Vec<NodeId> } => SILENT, "this leader places the group on {}", list(hosts);
+    HostsExcused { absent: Vec<NodeId> } => SILENT,
+        "this host asks to create the group without waiting for {}", list(absent);
+    GroupUnlisted => SILENT, "this host tells a caller that the catalogue does not list its group";
+    LeadershipRequested { leader: NodeId } => SILENT,
+        "this replica asks {leader} for the leadership, because its host is to lead";
+    LeadershipReturned { to: NodeId } => SILENT, "this leader hands over to {to}, which has asked for it";
     ReplicaStarted => SILENT, "this host starts its replica";
     ReplicaWaits { obstacle: String } => WARN,
         "this replica is not a member yet, because {obstacle}";

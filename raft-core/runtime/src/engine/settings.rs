@@ -186,6 +186,7 @@ impl ServerSettings {
             clock_error_ppm_min: if is_chosen { clock_error_ppm } else { 0 },
             compare_interval: self.compare_interval,
             compares_automatically: self.compares_automatically,
+            has_listener: false,
         }
     }
 }
@@ -197,6 +198,8 @@ pub(super) struct Checks {
     pub(super) clock_error_ppm_min: u32,
     pub(super) compare_interval: Option<Duration>,
     pub(super) compares_automatically: bool,
+    /// Whether anything takes the decisions that are not logged.
+    pub(super) has_listener: bool,
 }
 
 /// Derives the limits on entries from the limit on frames. Returns a warning if the options

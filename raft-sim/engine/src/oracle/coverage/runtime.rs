@@ -23,6 +23,11 @@ impl Point {
                 | Self::ClaimIgnored
                 | Self::CatalogueAsked
                 | Self::CatalogueRead
+                | Self::GroupPlaced
+                | Self::HostsExcused
+                | Self::GroupUnlisted
+                | Self::LeadershipRequested
+                | Self::LeadershipReturned
                 | Self::ReplicaStarted
                 | Self::ReplicaDelayed
                 | Self::ReplicaRemovedEarly

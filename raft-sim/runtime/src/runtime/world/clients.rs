@@ -196,7 +196,8 @@ impl<'a, A: Application> Caller<'a, A> {
                     }
                 }
                 6..=8 if self.ledger.lock().front.abilities.feed => {
-                    let count_max = 1 + self.word(op, Choice::Front) % 32;
+                    // A short read often stops between two events of one command.
+                    let count_max = 1 << (self.word(op, Choice::Front) % 5);
                     self.tasks.spawn(Duty::Background, Rc::clone(&self).read_feed(count_max));
                 }
                 _ => {}

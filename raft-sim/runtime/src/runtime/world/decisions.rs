@@ -97,6 +97,8 @@ const fn point_of(decision: &Decision) -> Point {
         SnapshotCorrupt LeaderSlow DiskLow DiskFreed DirectoryGone EntriesCorrupt EntriesFromSnapshot
         EntriesDiscarded EntriesRepaired DamageFound DiskCountsAsLost RoleLearned FilesSetAside
         RemovedDuringRepair RepairFailed RoleRegained PeerDamaged RebuildAllowed RoleForgotten
+        GroupPlaced HostsExcused GroupUnlisted LeadershipRequested LeadershipReturned KeyedWriteTaken
+        ReplyRepeated ReaderWaits EventsSent CalendarAdvanced
         RepairDelayed PeerRepaired CatalogueAsked CatalogueRead ReplicaStarted ReplicaRemovedEarly
         ReplicaRolledBack ReplicaLost ReplicaGivenUp ReplicaSuspended ReplicaDoomed ReplicaBarred
         ReplicaStopped OtherGenerationHeard ClaimIgnored
@@ -122,6 +124,8 @@ fn add_parts(decision: &Decision, subject: &mut Subject) {
         | D::SeatChanged { peer: node, .. }
         | D::RepairDelayed { peer: node, .. }
         | D::PeerRepaired { peer: node }
+        | D::LeadershipRequested { leader: node }
+        | D::LeadershipReturned { to: node }
         | D::ReplicaRolledBack { leader: node }
         | D::OtherGenerationHeard { from: node }
         | D::ClaimIgnored { peer: node } => node.add_to(subject),

@@ -96,6 +96,8 @@ pub(in crate::engine) struct Replica<F: Format> {
     purges: Purges<usize>,
     held_writes: Slab<HeldWrite<F::Command>>,
     waiting: Waiting<F>,
+    /// The latest calendar time that a listener has learned of.
+    reported_calendar_ms: u64,
     snapshots: SnapshotPolicy,
     builder: SnapshotBuilder,
     checks: Checks,
@@ -154,6 +156,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
             purges: Purges::new(),
             held_writes: Slab::new(),
             waiting: Waiting::new(),
+            reported_calendar_ms: 0,
             snapshots: SnapshotPolicy::default(),
             builder: SnapshotBuilder::new(),
             checks: Checks::default(),
@@ -191,6 +194,23 @@ impl<F: Format + Replicated + Send> Replica<F> {
         if let Err(halted) = self.server.take(now, fact) {
             self.failure.get_or_insert(explain(halted));
         }
+    }
+
+    /// Reports a decision that is not logged.
+    fn decide(&mut self, decision: Decision) {
+        if self.checks.has_listener {
+            self.outputs.push_back(GroupOutput::decided(decision));
+        }
+    }
+
+    /// Returns the next decision of those that polling the server has caused.
+    #[cold]
+    fn poll_decision(&mut self) -> Option<GroupOutput> {
+        let unix_ms = self.server.replica_mut().calendar_appended_ms();
+        if mem::replace(&mut self.reported_calendar_ms, unix_ms) != unix_ms {
+            self.decide(Decision::CalendarAdvanced { unix_ms });
+        }
+        self.outputs.pop_front()
     }
 
     fn with_comparer(&mut self, now: Instant, call: impl FnOnce(&mut Comparer, &mut Context<'_>)) {
@@ -460,6 +480,11 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             }
         }
         self.deliver_answers();
+        if self.checks.has_listener
+            && let Some(output) = self.poll_decision()
+        {
+            return Ok(Some(output));
+        }
         Ok(self.start_machine(now))
     }
 

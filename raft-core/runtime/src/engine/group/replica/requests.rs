@@ -13,6 +13,7 @@ use super::Replica;
 use crate::{
     Replicated,
     engine::{
+        Decision,
         group::{Caller, GroupOutput, Requester},
         network::{
             batch,
@@ -98,6 +99,10 @@ impl<F: Format + Replicated + Send> Replica<F> {
             && change.action == ConfigAction::LeaveJoint
         {
             change.force |= self.lost_voters.permit_leaving(node);
+        }
+
+        if matches!(request, Request::Write(Write::Keyed(..))) && node.role() == Role::Leader {
+            self.decide(Decision::KeyedWriteTaken);
         }
 
         if self.is_out_of_space {
@@ -235,6 +240,9 @@ impl<F: Format + Replicated + Send> Replica<F> {
         if self.comparer.alarm().distrusts_own_state(self.server.node()) {
             answer = self.withhold(to, answer);
         }
+        if self.checks.has_listener {
+            self.decide_on_answer(&answer);
+        }
         let tag = self.retries.on_answer(caller, tag, &answer);
         let delivery = Delivery { encoding: encoding.unwrap_or(Syntax::Postcard), frame_bytes_max };
 
@@ -262,6 +270,17 @@ impl<F: Format + Replicated + Send> Replica<F> {
             self.batch_commands_max = fitting.clamp(1, BATCH_COMMANDS_MAX);
         }
         Some(frame)
+    }
+
+    #[cold]
+    fn decide_on_answer(&mut self, answer: &AnswerOf<F>) {
+        match answer {
+            Answer::Written(Response::Replayed(_)) => self.decide(Decision::ReplyRepeated),
+            Answer::Events(Ok(page)) if let Some((last, _)) = page.events.last() => {
+                self.decide(Decision::EventsSent { count: page.events.len(), last: *last });
+            }
+            _ => {}
+        }
     }
 
     pub(super) fn deliver_answers(&mut self) {

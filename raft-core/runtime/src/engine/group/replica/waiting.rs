@@ -11,7 +11,7 @@ use raft_core::{
 use super::Replica;
 use crate::{
     Replicated,
-    engine::{group::Requester, network::typed::RequestOf},
+    engine::{Decision, group::Requester, network::typed::RequestOf},
 };
 
 const READERS_MAX: usize = 16_384;
@@ -60,6 +60,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
         match request {
             Request::AwaitEvents { after, wait_ns } if protocol.feed_end() <= after => {
                 self.add_reader(now.plus(wait_ns.min(WAIT_MAX_NS)), from, tag);
+                self.decide(Decision::ReaderWaits { after });
             }
             Request::Write(_)
                 if protocol.lacks_calendar(now) && self.waiting.writes.len() < WRITES_MAX =>

@@ -13,6 +13,7 @@ use super::{Host, Phase};
 use crate::{
     engine::{
         Access, ConnectionId, Decision,
+        catalogue::Update,
         group::Caller,
         host::{
             connections::access_control,
@@ -213,8 +214,12 @@ impl Host {
                     &mut self.groups,
                     &self.resources.peers,
                 );
-                if let Some(update) = update {
-                    self.proposals.propose_order(now, self.groups.main.group.as_mut(), &update);
+                if let Some(update) = update
+                    && self.proposals.propose_order(now, self.groups.main.group.as_mut(), &update)
+                    && let Update::Place { name, placement, .. } = update
+                {
+                    let decision = Decision::GroupPlaced { hosts: placement.members };
+                    self.resources.outbox.decide_in(&name, decision);
                 }
                 reply
             }

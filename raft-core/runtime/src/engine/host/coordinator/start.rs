@@ -39,6 +39,7 @@ use crate::{
             services::Resources,
         },
         loopback::Loopback,
+        settings::Checks,
         settings::group_of,
     },
     error::loading_panicked,
@@ -137,7 +138,7 @@ impl Host {
         if has_only_cbor {
             group.on_cbor_in_log();
         }
-        group.set_checks(own.checks());
+        group.set_checks(Checks { has_listener: settings.keeps_decisions, ..own.checks() });
         group.restore_findings(&startup.record.findings);
         group.restore_conflict(startup.record.conflict);
         group.set_initial_state(initial);

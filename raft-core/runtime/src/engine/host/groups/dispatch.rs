@@ -20,7 +20,7 @@ use crate::{
     Result,
     engine::{
         ConnectionId, Decision,
-        catalogue::{Batch, Row},
+        catalogue::{Batch, Change, Row},
         group::Caller,
         host::{
             repair::lost_writes::find_loss,
@@ -286,6 +286,7 @@ impl<'a> Dispatch<'a> {
             self.services.respond(group, caller, response);
         }
         if is_unknown {
+            self.services.outbox.decide(Decision::GroupUnlisted);
             self.services.respond(group, caller, Control::Unlisted.encode());
         }
         Ok(())
@@ -328,6 +329,12 @@ impl Io<'_> {
                 let decision =
                     Decision::CatalogueAsked { leader, change: super::registrar::topic_of(change) };
                 self.outbox.decide_at(None, name.as_deref(), decision);
+                if let Change::Excuse(absent) = change
+                    && !absent.is_empty()
+                {
+                    let decision = Decision::HostsExcused { absent: absent.clone() };
+                    self.outbox.decide_at(None, name.as_deref(), decision);
+                }
             }
         }
 

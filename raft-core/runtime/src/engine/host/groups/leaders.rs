@@ -8,7 +8,7 @@ use raft_core::{ClusterId, Input, NodeId, Options, Role, TransferRequest};
 
 use super::{Io, entrance::Entrance, member::Member, registrar::Mode, rounds::Rounds};
 use crate::engine::{
-    host::monitoring::replica_health::is_starting_behind, network::routed::GroupSignal,
+    Decision, host::monitoring::replica_health::is_starting_behind, network::routed::GroupSignal,
 };
 
 /// The most requests for the leadership. A leader may decline them all, and one of 0.2.0 ignores them.
@@ -87,6 +87,7 @@ impl Member {
                 self.ambition = Ambition::None;
             } else if let Some(leader) = leader {
                 io.signal(leader, self.id, GroupSignal::Handover(node.origin().cluster));
+                io.outbox.decide_in(&self.config.name, Decision::LeadershipRequested { leader });
             }
         }
     }
@@ -98,7 +99,9 @@ impl Member {
             self.on_activity(io);
             // The other replica repeats its request if the node rejects the transfer.
             let request = TransferRequest { to: Some(to), replace: false };
-            self.replica.step(io.now, Input::TransferLeader(request));
+            if self.replica.step(io.now, Input::TransferLeader(request)) {
+                io.outbox.decide_in(&self.config.name, Decision::LeadershipReturned { to });
+            }
         }
     }
 }

@@ -21,6 +21,7 @@ use crate::{
             replica::{HostedReplica, Notice},
         },
         network::routed::GroupSignal,
+        settings::Checks,
     },
     util::earliest,
 };
@@ -74,7 +75,8 @@ impl Member {
         io: &mut Io<'_>,
     ) -> Self {
         let id = group.node().origin().group;
-        group.set_checks(io.shared.comparisons.checks);
+        let has_listener = io.outbox.has_listener();
+        group.set_checks(Checks { has_listener, ..io.shared.comparisons.checks });
         group.set_out_of_space(io.disk.is_low());
 
         let observer = io.shared.observers.as_ref().map(|create| create(&config.name));

@@ -135,20 +135,23 @@ impl Proposals {
     }
 
     /// On the leader, proposes an `update` that an operator's command needs. The operator repeats the command
-    /// until it has taken effect.
+    /// until it has taken effect. Returns whether the log has a new entry for it.
     pub(in crate::engine::host) fn propose_order(
         &mut self,
         now: Instant,
         main: &mut dyn Group,
         update: &Update,
-    ) {
+    ) -> bool {
         let subject = match update {
             Update::Place { id, .. } => Subject::Placement(*id),
             _ => Subject::Preference,
         };
-        if !self.is_pending(subject, main.node()) && propose_update(now, main, update) {
+        let is_proposed =
+            !self.is_pending(subject, main.node()) && propose_update(now, main, update);
+        if is_proposed {
             self.record(subject, main.node());
         }
+        is_proposed
     }
 
     /// Returns whether `leader` has yet to apply a proposal that it has made in its term.
