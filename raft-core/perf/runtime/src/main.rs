@@ -4,6 +4,7 @@ mod groups;
 mod larger_than_memory;
 mod longest_wait;
 mod open_loop;
+mod services;
 
 use std::path::PathBuf;
 
@@ -34,6 +35,8 @@ enum Command {
         #[arg(default_value_t = 1_000, value_parser = value_parser!(u64).range(1..=1_000_000))]
         megabytes: u64,
     },
+    /// Measure idempotency keys, shared sessions, the feed, calendar deadlines and `create_group`
+    Services,
     /// Run one host of `groups`
     #[command(hide = true)]
     Host {
@@ -62,6 +65,7 @@ fn main() -> Result<()> {
             longest_wait::run(servers.into(), megabytes * MEGABYTE)
         }
         Command::LargerThanMemory { megabytes } => larger_than_memory::run(megabytes * MEGABYTE),
+        Command::Services => executor()?.block_on(services::run()),
         Command::Host { partitions, config } => groups::host(*config, &partitions),
         Command::Serve { database, config } => larger_than_memory::serve(*config, &database),
     }

@@ -1,6 +1,7 @@
 //! The benchmarks of the simulator and of the linearizability checker.
 
 mod checker;
+mod replies;
 mod simulator;
 
 use clap::Parser;
@@ -11,6 +12,8 @@ use perf_common::Result;
 enum Command {
     /// Measure the speed of the simulator with no rules, the safety rules, and all rules checked
     Simulator(simulator::Flags),
+    /// Measure a `Simulation` whose generator sees the earlier replies
+    Replies,
     /// Measure the checker on generated histories
     Checker {
         /// The number of operations in the longest history
@@ -22,6 +25,10 @@ enum Command {
 fn main() -> Result<()> {
     match Command::parse() {
         Command::Simulator(flags) => simulator::run(&flags),
+        Command::Replies => {
+            replies::run();
+            Ok(())
+        }
         Command::Checker { operations } => checker::run(operations as usize),
     }
 }
