@@ -125,6 +125,15 @@ fn upgrade(old_kv: &OsStr, store: &str, final_format: u32) {
         await_writes();
     };
 
+    // Both programs share the idempotency keys and the event ids, before and after the upgrade.
+    let put_once = |program: &OsStr, key: &str| {
+        run(program, &servers, &["put", "once", key, "--idempotency-key", key])
+    };
+    let version = |number: u64| Exit::new(0, format!("written, version {number}\n"));
+    assert_eq!(put_once(old_kv, "before"), version(1));
+    let state = run(old_kv, &servers, &["watch", "once", "--count", "1", "--json"]);
+    let state: raft_json::Value = raft_json::from_str(&state.text).unwrap();
+
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         let _end_writers = SetOnDrop(&is_over);
@@ -142,6 +151,14 @@ fn upgrade(old_kv: &OsStr, store: &str, final_format: u32) {
         }
 
         kv(&["raise-version"]).assert_success();
+        assert_eq!(put_once(KV.as_ref(), "before"), version(1));
+        assert_eq!(put_once(KV.as_ref(), "after"), version(2));
+        assert_eq!(put_once(old_kv, "after"), version(2));
+        let resumed = ["watch", "once", "--count", "1", "--after", state["id"].as_str().unwrap()];
+        for program in [old_kv, KV.as_ref()] {
+            assert_eq!(run(program, &servers, &resumed), Exit::new(0, "2: after\n"));
+        }
+
         let nested =
             ["lock", "a", "--", KV, "--servers", &servers, "cas", "lock/a", "x", "--absent"];
         assert_eq!(run(old_kv, &servers, &nested).code, 1);
