@@ -276,7 +276,10 @@ impl<F: Format + Replicated + Send> Replica<F> {
     fn decide_on_answer(&mut self, answer: &AnswerOf<F>) {
         match answer {
             Answer::Written(Response::Replayed(_)) => self.decide(Decision::ReplyRepeated),
-            Answer::Events(Ok(page)) if let Some((last, _)) = page.events.last() => {
+            Answer::Events(page)
+                if let Ok(page) = &**page
+                    && let Some((last, _)) = page.events.last() =>
+            {
                 self.decide(Decision::EventsSent { count: page.events.len(), last: *last });
             }
             _ => {}
