@@ -96,7 +96,7 @@ impl Continuation<'_> {
         let horizon_ms = unix_ms + HORIZON_NS / 1_000_000;
 
         for _ in 0..CALENDAR_TICKS {
-            let deadline = self.run.machine()?.calendar_deadline()?.flatten();
+            let deadline = self.run.machine()?.calendar_deadline()?;
             let Some(deadline) = deadline.filter(|deadline| *deadline <= horizon_ms) else { break };
             unix_ms = deadline.max(unix_ms + 1);
 

@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 use super::value::Encoded;
 use crate::units;
 
+/// A calendar time that precedes those of all simulated clusters.
+const EARLY_MS: u64 = 1_600_000_000_000;
+
 /// A sequence of steps, with the queries that are evaluated after each of them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Script {
@@ -135,13 +138,44 @@ impl Script {
         Self { steps, queries: self.queries.clone(), starts_old: self.starts_old }
     }
 
-    /// Returns this script with other versions of the group. `version` gets a step's position.
-    pub(super) fn with_versions(&self, version: impl Fn(usize) -> u32) -> Self {
+    /// Returns this script with other versions of the group. `version` gets a step's position. As in a
+    /// cluster, the calendar begins at the version `calendar_since`, and before that version's first command.
+    pub(super) fn with_versions(
+        &self,
+        calendar_since: Option<u32>,
+        version: impl Fn(usize) -> u32,
+    ) -> Self {
         let mut script = self.clone();
         for (position, step) in script.steps.iter_mut().enumerate() {
             step.set_version(version(position));
         }
+
+        let Some(since) = calendar_since else { return script };
+        script.steps.retain(|step| !matches!(step, Step::Calendar(at, _) if at.version < since));
+        if let Some((position, at)) = script.undated_command(since) {
+            script
+                .steps
+                .insert(position, Step::Calendar(Context { session: None, ..at }, EARLY_MS));
+        }
         script
+    }
+
+    /// Returns the group's version at the first calendar tick.
+    pub(super) fn calendar_version(&self) -> Option<u32> {
+        self.steps.iter().find_map(|step| match step {
+            Step::Calendar(at, _) => Some(at.version),
+            _ => None,
+        })
+    }
+
+    /// Returns the position and the entry of the first command from the version `since` on, unless a
+    /// calendar tick precedes it.
+    pub(super) fn undated_command(&self, since: u32) -> Option<(usize, Context)> {
+        let undated = self.steps.iter().take_while(|step| !matches!(step, Step::Calendar(..)));
+        undated.enumerate().find_map(|(position, step)| match step {
+            Step::Command(at, _) if at.version >= since => Some((position, *at)),
+            _ => None,
+        })
     }
 
     pub(super) fn has_old_code(&self) -> bool {

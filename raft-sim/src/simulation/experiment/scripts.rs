@@ -97,11 +97,16 @@ fn with_restores(new: &Code, script: &Script, into_old: impl Fn(usize) -> bool) 
     })
 }
 
+/// Returns `None` also if the state machine fails, which the experiments then report.
+fn calendar_since(code: &Code) -> Option<u32> {
+    code.create().and_then(|machine| machine.calendar_since()).unwrap_or_default()
+}
+
 /// Returns the scripts of [`Experiment::Restored`].
 fn restoring_scripts(new: &Code, plain: &Script) -> Vec<Script> {
     // The newest version comes first, because its snapshots need no conversion.
     let version = new.version();
-    let newest = (version > 1).then(|| plain.with_versions(|_| version));
+    let newest = (version > 1).then(|| plain.with_versions(calendar_since(new), |_| version));
     newest.iter().chain([plain]).map(|script| with_restores(new, script, |_| false)).collect()
 }
 
@@ -112,9 +117,10 @@ fn upgrading_scripts(old: &Code, new: &Code, plain: Script) -> Vec<Script> {
     let middle = length / 2;
 
     // A simulated cluster goes from version 1 directly to the newest, and may do so at any time.
-    let unraised = base.with_versions(|_| old.version());
+    let since = calendar_since(new);
+    let unraised = base.with_versions(since, |_| old.version());
     let version_at = |position| if position < middle { old.version() } else { new.version() };
-    let raised = base.with_versions(version_at);
+    let raised = base.with_versions(since, version_at);
     let mut scripts = vec![unraised.clone(), raised];
 
     if new.is_on_disk {

@@ -61,6 +61,12 @@ impl Search<'_> {
 
         let mut script = self.best.script.clone();
         change(&mut script);
+        // No cluster applies a command before it has the calendar time.
+        let since = self.best.script.calendar_version();
+        if since.is_some_and(|since| script.undated_command(since).is_some()) {
+            return false;
+        }
+
         match self.versions.attempt(self.best.experiment, &script, REPETITIONS) {
             Some(finding) if finding.proven_cause() == self.best.proven_cause() => {
                 self.best = finding;

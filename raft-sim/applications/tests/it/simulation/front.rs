@@ -41,6 +41,47 @@ fn a_distant_date_is_reached_and_can_be_replayed() {
     assert_has(&panic_of(|| simulation.replay(file_in(&text))), &["the invariant at"]);
 }
 
+/// Replies with the time, which version 2 gets from the version `SINCE` on.
+#[derive(Default, Serialize, Deserialize)]
+struct Clock<const VERSION: u32, const SINCE: u32> {
+    unix_ms: u64,
+}
+
+impl<const VERSION: u32, const SINCE: u32> Machine for Clock<VERSION, SINCE> {
+    type Command = ();
+    type Reply = u64;
+    type Query = ();
+    type Answer = ();
+
+    const VERSION: u32 = VERSION;
+
+    fn apply(&mut self, at: &Applying, (): ()) -> u64 {
+        assert!(at.version < 2 || self.unix_ms > 0, "the time precedes the first command");
+        self.unix_ms
+    }
+
+    fn query(&self, (): ()) {}
+
+    fn calendar_since(&self) -> Option<u32> {
+        (VERSION == 2).then_some(SINCE)
+    }
+
+    fn calendar_tick(&mut self, _: &Applying, unix_ms: u64) {
+        if VERSION == 2 {
+            self.unix_ms = unix_ms;
+        }
+    }
+}
+
+#[test]
+fn an_upgrade_may_add_the_calendar_only_at_its_own_version() {
+    let old = Clock::<1, 0>::default;
+    Simulation::new(Clock::<2, 2>::default).upgrade_from(old).commands(Just(())).check(0..3);
+
+    let early = Simulation::new(Clock::<2, 1>::default).upgrade_from(old).commands(Just(()));
+    assert_has(&panic_of(|| early.check(0..3)), &["`calendar_tick` gets the time"]);
+}
+
 /// Announces all its members at each command, in the order of a hash table.
 #[derive(Default, Serialize, Deserialize)]
 struct Roll(HashSet<u64>);
