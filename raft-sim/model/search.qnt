@@ -79,24 +79,38 @@ module search {
   action init = finish(Begin({ nodes: NODES }),
     { s: EMPTY, steps: [] }.attempt(Start({ nodes: NODES, voters: NODES })))
 
+  // The guards below only leave out moves that would waste the search's time.
+
+  action election(r: Run): bool = {
+    nondet n = NODES.oneOf()
+    nondet voter = NODES.exclude(Set(n)).oneOf()
+    val elected = r.elect(n, voter)
+    all {
+      elected.node(n).role == Leader,
+      finish(Elect({ n: n, voter: voter, index: r.node(n).log.length() + 1 }), elected),
+    }
+  }
+
+  action replication(r: Run, n: int): bool = {
+    nondet peer = NODES.exclude(Set(n)).oneOf()
+    nondet index = 1.to(r.node(n).log.length()).oneOf()
+    all {
+      not(agree(r.node(n).log, r.node(peer).log, index)),
+      finish(Replicate({ n: n, to: peer, index: index }), r.replicate(n, peer, index)),
+    }
+  }
+
+  action reading(r: Run, n: int): bool = {
+    nondet peer = NODES.exclude(Set(n)).union(Set(0)).oneOf()
+    all { r.node(n).hasOwnCommit(), finish(Query({ n: n, peer: peer }), r.query(n, peer)) }
+  }
+
   action step = {
     val r = { s: state, steps: [] }
-    val leaders = NODES.filter(n => r.node(n).role == Leader)
     any {
-      nondet n = NODES.oneOf()
-      nondet voter = NODES.exclude(Set(n)).oneOf()
-      finish(Elect({ n: n, voter: voter, index: r.node(n).log.length() + 1 }), r.elect(n, voter)),
-
-      if (leaders == Set()) all { false, finish(move, r) } else {
-        nondet n = leaders.oneOf()
-        nondet peer = NODES.exclude(Set(n)).oneOf()
-        nondet index = 1.to(r.node(n).log.length()).oneOf()
-        nondet reader = Set(0, peer).oneOf()
-        any {
-          finish(Replicate({ n: n, to: peer, index: index }), r.replicate(n, peer, index)),
-          all { r.node(n).hasOwnCommit(), finish(Query({ n: n, peer: reader }), r.query(n, reader)) },
-        }
-      },
+      election(r),
+      nondet n = NODES.filter(v => r.node(v).role == Leader).oneOf()
+      any { replication(r, n), reading(r, n) },
     }
   }
 
