@@ -40,6 +40,8 @@ module raft {
     unsynced: List[Stored],
     // One packet for each kind, sender and term, which sums up all that were received.
     inbox: List[Packet],
+    // The nodes whose pre-vote request was up to date when it arrived, and that await the pre-vote.
+    supported: Set[int],
     // The number of the latest read for which leadership has been confirmed.
     confirmed: int,
   }
@@ -65,9 +67,13 @@ module raft {
 
   type Step =
     | Start({ nodes: Set[int], voters: Set[int] })
+    // An operator starts an empty node from a snapshot of `log` (§4.4).
+    | Bootstrap({ n: int, log: Log })
     | Send(Message)
     | Receive({ n: int, id: int })
     | AdoptTerm({ n: int, term: int })
+    // An operator asks for an election in a term after `term`.
+    | SkipTerms({ n: int, term: int })
     | PreCampaign({ n: int })
     | Campaign({ n: int })
     | Grant({ n: int, candidate: int })
@@ -94,7 +100,7 @@ module raft {
 
   pure def booted(disk: Stored): Node = {
     role: Follower, term: disk.term, vote: disk.vote, log: disk.log, commit: 0, applied: 0,
-    disk: disk, unsynced: [], inbox: [], confirmed: 0,
+    disk: disk, unsynced: [], inbox: [], supported: Set(), confirmed: 0,
   }
 
   pure val EMPTY: State = {
@@ -159,11 +165,12 @@ module raft {
   type Rules = List[(str, bool)]
 
   pure def rulesOfSend(me: Node, m: Message): Rules = [
-    // A pre-vote changes no state, so it has nothing to wait for (§9.6).
+    // The term of a pre-vote may be one that its sender has not adopted (§9.6).
     ("term-durable", m.term <= me.disk.term or m.kind.isPreVoting()),
   ].concat(match m.kind {
     | PreVoteRequest => []
-    | PreVote => [("pre-vote-up-to-date", me.inbox.some(p =>
+    // The node decides on arrival or later, and its log may grow while the reply waits for the disk.
+    | PreVote => [("pre-vote-up-to-date", me.supported.contains(m.to) or me.inbox.some(p =>
         p.kind == PreVoteRequest and p.from == m.to and p.log.isUpToDate(me.log)))]
     | VoteRequest => [("vote-durable", me.hasDurableVote(m.term, m.from))]
     | Vote => [("vote-durable", me.hasDurableVote(m.term, m.to))]
@@ -179,6 +186,10 @@ module raft {
 
   pure def rules(s: State, step: Step): Rules = match step {
     | Start(_) => [("starts-once", s.nodes == Map())]
+    | Bootstrap(a) => [
+        ("bootstraps-empty-node", s.nodes.get(a.n).stored() == { term: 0, vote: 0, log: [] }),
+        ("bootstraps-alike", s.committed == [] or a.log.isPrefix(s.committed)),
+      ]
     | Send(m) => rulesOfSend(s.nodes.get(m.from), m)
     | Receive(a) => [
         ("is-up", s.nodes.get(a.n).role != Down),
@@ -192,6 +203,7 @@ module raft {
         ("term-grows", a.term > me.term),
         ("term-was-received", me.inbox.some(p => p.term == a.term and not(p.kind.isPreVoting()))),
       ]
+    | SkipTerms(a) => [("term-grows", a.term > s.nodes.get(a.n).term)]
     | PreCampaign(a) => [("is-up", s.nodes.get(a.n).role != Down)]
     | Campaign(a) =>
       val me = s.nodes.get(a.n);
@@ -304,6 +316,9 @@ module raft {
   pure def modify(s: State, n: int, change: Node => Node): State =
     s.update(n, me => change({ ...me, unsynced: me.unsynced.append(me.stored()) }))
 
+  pure def enter(s: State, n: int, term: int): State =
+    s.modify(n, me => { ...me, role: Follower, term: term, vote: 0 })
+
   pure def packet(s: State, m: Message): Packet =
     val me = s.nodes.get(m.from)
     val echo = me.inbox.foldl(0, (round, p) =>
@@ -321,6 +336,8 @@ module raft {
     })
     {
       ...me, inbox: me.inbox.select(p => not(isSame(p))).append(merged),
+      supported: if (new.kind == PreVoteRequest and new.log.isUpToDate(me.log))
+        me.supported.union(Set(new.from)) else me.supported,
       confirmed: if (new.kind == Append) larger(me.confirmed, new.confirmed) else me.confirmed,
     }
 
@@ -347,9 +364,15 @@ module raft {
         ...s, nodes: a.nodes.mapBy(_ => booted({ term: 0, vote: 0, log: [] })),
         initial: { voters: a.voters, outgoing: Set() },
       }
-    | Send(m) => { ...s, net: s.net.put(m.id, s.packet(m)) }
+    | Bootstrap(a) =>
+      s.modify(a.n, me => { ...me, term: a.log.lastTerm(), log: a.log }).withCommit(a.n, a.log.length())
+    | Send(m) =>
+      val sent = { ...s, net: s.net.put(m.id, s.packet(m)) }
+      if (m.kind != PreVote) sent
+      else sent.update(m.from, me => { ...me, supported: me.supported.exclude(Set(m.to)) })
     | Receive(a) => s.update(a.n, me => me.receive(s.net.get(a.id))).confirm(a.n)
-    | AdoptTerm(a) => s.modify(a.n, me => { ...me, role: Follower, term: a.term, vote: 0 })
+    | AdoptTerm(a) => s.enter(a.n, a.term)
+    | SkipTerms(a) => s.enter(a.n, a.term)
     | PreCampaign(a) => s.update(a.n, me =>
         { ...me, role: PreCandidate, inbox: me.inbox.select(p => p.kind != PreVote) })
     | Campaign(a) => s.modify(a.n, me => { ...me, role: Candidate, term: me.term + 1, vote: a.n })

@@ -7,13 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use raft_json::Value;
 
 use super::{
-    node::Node,
+    node::{Cause, Node},
     step::{Kind, Set, Step},
 };
 use crate::{
-    explain::evidence::{self, Evidence, Field, Message, NodeInput, NodeOutput},
+    explain::evidence::{self, Evidence, Field, Message, NodeInput, NodeOutput, Terms},
     outcome::Line,
+    schedule::Operation,
 };
+
+/// The model keeps every entry of every log, including those that a snapshot covers.
+const INDEX_MAX: u64 = 1_000_000;
 
 /// Everything that identifies a message. Recorded messages have no number, and those that a fault
 /// replays lose theirs. A node then receives the latest of the messages that look alike.
@@ -68,6 +72,14 @@ impl Translator {
             }
         }
 
+        let is_inheritance = |fact: &Evidence| matches!(fact, Evidence::Inherited(_));
+        let is_bootstrap =
+            |fact: &Evidence| matches!(fact, Evidence::Input { input: NodeInput::Bootstrap, .. });
+        if facts.iter().any(is_inheritance) && !facts.iter().any(is_bootstrap) {
+            return Err("a node starts from entries that the run lacks; record each server from \
+                        its first start");
+        }
+
         let mut steps = Vec::new();
         for fact in facts {
             self.see(line.n, fact, &mut steps)?;
@@ -94,10 +106,25 @@ impl Translator {
             Evidence::Rewritten {} | Evidence::Input { input: NodeInput::Recovery, .. } => {
                 return Err("an operator forces a recovery");
             }
-            Evidence::Inherited(_) => return Err("a node starts from entries that the run lacks"),
             Evidence::UnsyncedLost { .. } => {
                 return Err("a power loss discards writes that a node has read back");
             }
+
+            Evidence::Log { terms, .. }
+            | Evidence::Base { terms, .. }
+            | Evidence::Durable { terms, .. }
+                if count(&terms) > INDEX_MAX =>
+            {
+                return Err("a log has more than a million entries");
+            }
+
+            Evidence::Input { n, input: NodeInput::Bootstrap } => {
+                self.node(n).see_cause(Cause::Bootstrap);
+            }
+            Evidence::Request { n, what: Operation::Campaign { ahead: 1.. } } => {
+                self.node(n).see_cause(Cause::ChosenTerm);
+            }
+            Evidence::Handles { n, .. } => self.node(n).see_cause(Cause::Queue),
 
             Evidence::Log { n, from, terms } => self.node(n).see_log(from, &terms),
             Evidence::Base { n, terms } => self.node(n).see_snapshot(&terms),
@@ -114,6 +141,9 @@ impl Translator {
                 }
             }
 
+            // Chunks belong to the transport. The node learns only of the complete snapshot.
+            Evidence::Sent { message, .. } | Evidence::Received { message, .. }
+                if message.kind == "chunk" => {}
             Evidence::Sent { n, peer, message } => {
                 let (kind, index) = classify(&message, self.node(n).is_or_was_leader());
                 let id = self.send((n, peer), kind, message.term, index);
@@ -122,12 +152,17 @@ impl Translator {
                 self.messages.insert(label, id);
             }
             Evidence::Received { n, peer, message } => {
-                let mut label = Label::new((peer, n), message);
-                if !self.messages.contains_key(&label) {
-                    label.id = None;
+                let (kind, index) = classify(&message, false);
+                self.node(n).see_message(peer, kind, message.term, index);
+
+                let label = Label::new((peer, n), message);
+                let alike = Label { id: None, ..label.clone() };
+                let id = self.messages.get(&label).or_else(|| self.messages.get(&alike)).copied();
+                if id.is_none() && label.id.is_none() && !self.node(peer).is_up() {
+                    return Err("a message arrives from a node whose recording is missing or has \
+                                lost its last steps");
                 }
-                steps
-                    .push(Step::Receive { n, id: self.messages.get(&label).copied().unwrap_or(0) });
+                steps.push(Step::Receive { n, id: id.unwrap_or(0) });
             }
             Evidence::Output { n, output: NodeOutput::SendSnapshot { to, snapshot, .. } } => {
                 let term = self.node(n).term();
@@ -165,6 +200,10 @@ impl Translator {
         self.node(from).output(Step::Send { id, kind, from, to, term, index });
         id
     }
+}
+
+fn count(terms: &Terms) -> u64 {
+    terms.iter().fold(0, |sum, (_, count)| sum.saturating_add(*count))
 }
 
 /// Returns the kind that `message` has in the model, and the log index that it states.

@@ -30,7 +30,7 @@ pub(super) fn trace(lines: &[Line]) -> Result<String, Refused> {
         ));
     }
 
-    let mut meta = json!({"format": "ITF", "source": "raft.qnt"});
+    let mut end = None;
     let mut translator = Translator::default();
     let mut events = Vec::new();
     for line in lines {
@@ -38,14 +38,19 @@ pub(super) fn trace(lines: &[Line]) -> Result<String, Refused> {
             Ok(steps) if steps.is_empty() => {}
             Ok(steps) => events.push((line.i, steps)),
             Err(why) => {
-                meta["truncated"] = format!("at event {}, {why}", line.i).into();
+                end = Some(format!("at event {}, {why}", line.i));
                 break;
             }
         }
     }
     let Some(start) = translator.start() else {
-        return Err(Refused("no node shows the voters with which the cluster starts".to_owned()));
+        let no_voters = || "no node shows the voters with which the cluster starts".to_owned();
+        return Err(Refused(end.unwrap_or_else(no_voters)));
     };
+    let mut meta = json!({"format": "ITF", "source": "raft.qnt"});
+    if let Some(end) = end {
+        meta["truncated"] = end.into();
+    }
 
     let states = [(0, vec![start])].into_iter().chain(events).enumerate();
     let states: Vec<String> = states

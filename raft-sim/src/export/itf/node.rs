@@ -2,9 +2,11 @@
 //!
 //! This module checks nothing. A change that Raft forbids becomes a step that the model rejects.
 
+use std::collections::BTreeMap;
+
 use serde::Deserialize;
 
-use super::step::{Config, Step, Stored};
+use super::step::{Config, Kind, Set, Step, Stored};
 use crate::explain::evidence::{Field, Meaning, Terms};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -25,6 +27,16 @@ pub(super) struct View {
     vote: Option<u64>,
     commit: u64,
     applied: u64,
+}
+
+/// A cause of an event that changes which steps explain it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    Bootstrap,
+    /// An operator asks for an election in a certain term.
+    ChosenTerm,
+    /// The node has waited for its disk. It finishes one input, and may begin the next.
+    Queue,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -48,6 +60,11 @@ pub(super) struct Node {
     seen: State,
     /// The entries of a snapshot that the node has just accepted.
     snapshot: Option<Vec<u64>>,
+    cause: Option<Cause>,
+    /// The highest term and index that each peer has acknowledged.
+    acks: BTreeMap<u64, (u64, u64)>,
+    /// The highest term in which another leader has sent a message to the node.
+    led_term: u64,
     /// The messages, applies and answers that follow the change of state.
     outputs: Vec<Step>,
 }
@@ -61,6 +78,10 @@ impl Node {
         self.seen.view.term
     }
 
+    pub(super) const fn is_up(&self) -> bool {
+        self.is_up
+    }
+
     pub(super) fn is_or_was_leader(&self) -> bool {
         let (told, seen) = (self.told.view, self.seen.view);
         seen.role == Role::Leader || (told.role == Role::Leader && told.term == seen.term)
@@ -68,6 +89,21 @@ impl Node {
 
     pub(super) const fn see_view(&mut self, view: View) {
         self.seen.view = view;
+    }
+
+    pub(super) const fn see_cause(&mut self, cause: Cause) {
+        self.cause = Some(cause);
+    }
+
+    pub(super) fn see_message(&mut self, from: u64, kind: Kind, term: u64, index: u64) {
+        match kind {
+            Kind::Ack => {
+                let ack = self.acks.entry(from).or_default();
+                *ack = (term, index).max(*ack);
+            }
+            Kind::Append => self.led_term = self.led_term.max(term),
+            _ => {}
+        }
     }
 
     /// A node that is down reports its log when it boots.
@@ -137,13 +173,20 @@ impl Node {
             self.boot(steps);
         }
         self.sync(steps);
+        let cause = self.cause.take();
         if !self.is_up {
             steps.append(&mut self.outputs);
             return;
         }
 
         let n = self.n;
-        self.elect(steps);
+        match cause {
+            Some(Cause::Bootstrap) => self.bootstrap(steps),
+            Some(Cause::Queue) if self.seen.view.term > self.told.view.term => self.end_term(steps),
+            _ => {}
+        }
+        self.complete_view();
+        self.elect(cause, steps);
         if self.told.view.role == Role::Leader {
             self.reconfigure(steps);
         }
@@ -187,13 +230,61 @@ impl Node {
         }
     }
 
-    fn elect(&mut self, steps: &mut Vec<Step>) {
+    fn bootstrap(&mut self, steps: &mut Vec<Step>) {
+        let Some(log) = self.snapshot.take() else { return };
+        self.told.view.term = log.last().copied().unwrap_or(0);
+        self.told.view.commit = log.len() as u64;
+        self.told.log.clone_from(&log);
+        steps.push(Step::Bootstrap { n: self.n, log });
+    }
+
+    /// Names the steps with which the node finishes an input before the next one raises its term.
+    /// The node then waits for its disk again, so any commit is a part of those steps.
+    fn end_term(&mut self, steps: &mut Vec<Step>) {
+        let old = self.told.view.term;
+        if self.told.view.role == Role::Candidate && self.sends_append(old) {
+            self.told.view.role = Role::Leader;
+            steps.push(Step::Lead { n: self.n });
+        }
+        if self.snapshot.is_none() {
+            self.commit(self.seen.view.commit, steps);
+        }
+        let is_old = |step: &mut Step| matches!(step, Step::Send { term, .. } if *term == old);
+        steps.extend(self.outputs.extract_if(.., is_old));
+    }
+
+    fn sends_append(&self, in_term: u64) -> bool {
+        self.outputs.iter().any(
+            |step| matches!(step, Step::Send { kind: Kind::Append, term, .. } if *term == in_term),
+        )
+    }
+
+    /// While a hosted Raft waits for its disk, its view shows a new leader as a candidate, and may lack
+    /// a candidate's own vote.
+    fn complete_view(&mut self) {
+        let View { role, term, .. } = self.seen.view;
+        if role != Role::Candidate {
+            return;
+        }
+
+        self.seen.view.vote.get_or_insert(self.n);
+        let has_own_entry = self.seen.log.last() == Some(&term) && self.led_term < term;
+        if self.is_or_was_leader() || has_own_entry || self.sends_append(term) {
+            self.seen.view.role = Role::Leader;
+        }
+    }
+
+    fn elect(&mut self, cause: Option<Cause>, steps: &mut Vec<Step>) {
         let (n, seen) = (self.n, self.seen.view);
         let told = &mut self.told.view;
         let campaigns = seen.term > told.term && seen.vote == Some(n);
         let adopted = seen.term - u64::from(campaigns);
         if adopted != told.term {
-            steps.push(Step::AdoptTerm { n, term: adopted });
+            steps.push(if campaigns && cause == Some(Cause::ChosenTerm) {
+                Step::SkipTerms { n, term: adopted }
+            } else {
+                Step::AdoptTerm { n, term: adopted }
+            });
             (told.role, told.vote) = (Role::Follower, None);
         }
 
@@ -227,24 +318,31 @@ impl Node {
             return;
         }
 
-        // The event may also commit entries. The commit that allows the change precedes it, but a
-        // change that only removes voters can allow further commits.
-        let has_voted = |voter: &u64| {
-            told.config.voters.members.contains(voter)
-                || told.config.outgoing.members.contains(voter)
-        };
-        let only_removes = seen.config.outgoing.members.is_empty()
-            && seen.config.voters != told.config.voters
-            && seen.config.voters.members.iter().all(has_voted)
-            || seen.config.outgoing.members.is_empty() && !told.config.outgoing.members.is_empty();
-        let first_own = seen.log.partition_point(|term| *term < seen.view.term) as u64 + 1;
-        let needed = if only_removes { told.config_index.max(first_own) } else { u64::MAX };
-        let commit = seen.view.commit.min(needed).max(told.view.commit);
+        // The event may also commit entries, some before the change and some because of it.
+        let before = seen.view.commit.min(self.acknowledged());
+        let is_own = before > 0 && seen.log.get(before as usize - 1) == Some(&seen.view.term);
+        let commit = if is_own { before.max(told.view.commit) } else { told.view.commit };
 
         self.write(index - 1, steps);
         self.commit(commit, steps);
         steps.push(Step::Reconfigure { n: self.n, config: self.seen.config.clone() });
         self.told.log.push(self.seen.view.term);
+    }
+
+    /// Returns the highest index that a quorum of the configuration so far has acknowledged.
+    fn acknowledged(&self) -> u64 {
+        let State { view, config, log, disk, .. } = &self.told;
+        let stored = |voter: &u64| match self.acks.get(voter) {
+            _ if *voter == self.n => shared(&disk.log, log) as u64,
+            Some(&(term, index)) if term == view.term => index,
+            _ => 0,
+        };
+        let of_majority = |half: &Set| {
+            let mut indexes: Vec<u64> = half.members.iter().map(stored).collect();
+            indexes.sort_unstable();
+            indexes.get(indexes.len().saturating_sub(1) / 2).copied().unwrap_or(u64::MAX)
+        };
+        of_majority(&config.voters).min(of_majority(&config.outgoing))
     }
 
     fn replicate(&mut self, steps: &mut Vec<Step>) {

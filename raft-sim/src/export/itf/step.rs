@@ -48,6 +48,10 @@ pub(super) enum Step {
         nodes: Set,
         voters: Set,
     },
+    Bootstrap {
+        n: u64,
+        log: Vec<u64>,
+    },
     Send {
         id: u64,
         kind: Kind,
@@ -62,6 +66,10 @@ pub(super) enum Step {
         id: u64,
     },
     AdoptTerm {
+        n: u64,
+        term: u64,
+    },
+    SkipTerms {
         n: u64,
         term: u64,
     },
