@@ -6,8 +6,8 @@ function expect(holds, what) {
   if (!holds) throw new Error(`expected that ${what}`);
 }
 
-function test(page) {
-  page();
+async function test(page) {
+  await page();
   document.documentElement.dataset.result = 'passed';
 }
 
@@ -80,7 +80,7 @@ function checker() {
 }
 
 // The page was opened with the address `#event=40&hide=3`.
-function address() {
+async function address() {
   const rows = () => all('#nodes td.name').map((cell) => cell.textContent).join(' ');
   expect(byId('when').textContent.startsWith('number 40 '), 'the address selects its event');
   expect(rows() === 'n1 n2 n4 n5' && !lanes.has(3), 'the address hides a node');
@@ -93,7 +93,12 @@ function address() {
   expect(/^n5 has match 3, next 4 · timer (in \d+ ms|due)$/.test(gauges[1]), `${gauges[1]} describes n2`);
   expect(gauges[4] === '', 'a leader has no election timer');
 
-  for (const box of all('#shown input')) box.click();
+  all('#shown input')[1].click();
+  await new Promise((resolve) => setTimeout(resolve, 200));
+  const [, selected] = byId('when').textContent.split(' ');
+  expect(selected !== '40' && location.hash === `#event=${selected}&hide=2`, 'the address follows the page');
+
+  for (const box of all('#shown input:checked')) box.click();
   draw();
   expect(rows() === '', 'all nodes can be hidden');
 }

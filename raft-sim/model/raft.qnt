@@ -72,7 +72,7 @@ module raft {
     | Send(Message)
     | Receive({ n: int, id: int })
     | AdoptTerm({ n: int, term: int })
-    // An operator asks for an election in a term after `term`.
+    // An operator has asked for the node's next election to be in the term after `term`.
     | SkipTerms({ n: int, term: int })
     | PreCampaign({ n: int })
     | Campaign({ n: int })
@@ -316,9 +316,6 @@ module raft {
   pure def modify(s: State, n: int, change: Node => Node): State =
     s.update(n, me => change({ ...me, unsynced: me.unsynced.append(me.stored()) }))
 
-  pure def enter(s: State, n: int, term: int): State =
-    s.modify(n, me => { ...me, role: Follower, term: term, vote: 0 })
-
   pure def packet(s: State, m: Message): Packet =
     val me = s.nodes.get(m.from)
     val echo = me.inbox.foldl(0, (round, p) =>
@@ -371,8 +368,8 @@ module raft {
       if (m.kind != PreVote) sent
       else sent.update(m.from, me => { ...me, supported: me.supported.exclude(Set(m.to)) })
     | Receive(a) => s.update(a.n, me => me.receive(s.net.get(a.id))).confirm(a.n)
-    | AdoptTerm(a) => s.enter(a.n, a.term)
-    | SkipTerms(a) => s.enter(a.n, a.term)
+    | AdoptTerm(a) => s.modify(a.n, me => { ...me, role: Follower, term: a.term, vote: 0 })
+    | SkipTerms(a) => s.modify(a.n, me => { ...me, term: a.term, vote: 0 })
     | PreCampaign(a) => s.update(a.n, me =>
         { ...me, role: PreCandidate, inbox: me.inbox.select(p => p.kind != PreVote) })
     | Campaign(a) => s.modify(a.n, me => { ...me, role: Candidate, term: me.term + 1, vote: a.n })

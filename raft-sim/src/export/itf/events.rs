@@ -121,8 +121,8 @@ impl Translator {
             Evidence::Input { n, input: NodeInput::Bootstrap } => {
                 self.node(n).see_cause(Cause::Bootstrap);
             }
-            Evidence::Request { n, what: Operation::Campaign { ahead: 1.. } } => {
-                self.node(n).see_cause(Cause::ChosenTerm);
+            Evidence::Request { n, what: Operation::Campaign { ahead } } => {
+                self.node(n).see_election_request(ahead);
             }
             Evidence::Handles { n, .. } => self.node(n).see_cause(Cause::Queue),
 
@@ -148,6 +148,12 @@ impl Translator {
                 let (kind, index) = classify(&message, self.node(n).is_or_was_leader());
                 let id = self.send((n, peer), kind, message.term, index);
                 let label = Label::new((n, peer), message);
+                // A server may also send an append without its entries, and does not record that copy.
+                if label.id.is_none() && label.kind == "append" {
+                    let copy = self.send((n, peer), kind, label.term, 0);
+                    let kind = "heartbeat".to_owned();
+                    self.messages.insert(Label { kind, entries: None, ..label.clone() }, copy);
+                }
                 self.messages.insert(Label { id: None, ..label.clone() }, id);
                 self.messages.insert(label, id);
             }

@@ -33,8 +33,6 @@ pub(super) struct View {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
     Bootstrap,
-    /// An operator asks for an election in a certain term.
-    ChosenTerm,
     /// The node has waited for its disk. It finishes one input, and may begin the next.
     Queue,
 }
@@ -61,6 +59,8 @@ pub(super) struct Node {
     /// The entries of a snapshot that the node has just accepted.
     snapshot: Option<Vec<u64>>,
     cause: Option<Cause>,
+    /// The term in which an operator last asked for an election, which may follow a pre-vote.
+    chosen_term: u64,
     /// The highest term and index that each peer has acknowledged.
     acks: BTreeMap<u64, (u64, u64)>,
     /// The highest term in which another leader has sent a message to the node.
@@ -93,6 +93,10 @@ impl Node {
 
     pub(super) const fn see_cause(&mut self, cause: Cause) {
         self.cause = Some(cause);
+    }
+
+    pub(super) const fn see_election_request(&mut self, terms_ahead: u64) {
+        self.chosen_term = self.told.view.term.saturating_add(terms_ahead);
     }
 
     pub(super) fn see_message(&mut self, from: u64, kind: Kind, term: u64, index: u64) {
@@ -186,7 +190,7 @@ impl Node {
             _ => {}
         }
         self.complete_view();
-        self.elect(cause, steps);
+        self.elect(steps);
         if self.told.view.role == Role::Leader {
             self.reconfigure(steps);
         }
@@ -274,13 +278,13 @@ impl Node {
         }
     }
 
-    fn elect(&mut self, cause: Option<Cause>, steps: &mut Vec<Step>) {
+    fn elect(&mut self, steps: &mut Vec<Step>) {
         let (n, seen) = (self.n, self.seen.view);
         let told = &mut self.told.view;
         let campaigns = seen.term > told.term && seen.vote == Some(n);
         let adopted = seen.term - u64::from(campaigns);
         if adopted != told.term {
-            steps.push(if campaigns && cause == Some(Cause::ChosenTerm) {
+            steps.push(if campaigns && seen.term == self.chosen_term {
                 Step::SkipTerms { n, term: adopted }
             } else {
                 Step::AdoptTerm { n, term: adopted }
