@@ -82,7 +82,7 @@ impl Translator {
 
         let mut steps = Vec::new();
         for fact in facts {
-            self.see(line.n, fact, &mut steps)?;
+            self.see(line, fact, &mut steps)?;
         }
         for node in self.nodes.values_mut() {
             node.catch_up(&mut steps);
@@ -100,8 +100,13 @@ impl Translator {
         Ok(())
     }
 
-    /// Takes in one fact of an event at the node `at`.
-    fn see(&mut self, at: u64, fact: Evidence, steps: &mut Vec<Step>) -> Result<(), &'static str> {
+    /// Takes in one fact of `line`.
+    fn see(
+        &mut self,
+        line: &Line,
+        fact: Evidence,
+        steps: &mut Vec<Step>,
+    ) -> Result<(), &'static str> {
         match fact {
             Evidence::Rewritten {} | Evidence::Input { input: NodeInput::Recovery, .. } => {
                 return Err("an operator forces a recovery");
@@ -187,9 +192,12 @@ impl Translator {
             Evidence::Output { n, output: NodeOutput::Install { index } } => {
                 self.node(n).output(Step::Load { n, index });
             }
-            Evidence::ReadLevel { op, level } if level == "linearizable" => {
-                self.reads.insert((at, op));
-                steps.push(Step::BeginRead { n: at, op });
+            // The clients of the runtime state their level before any node has the request.
+            Evidence::ReadLevel { op, level }
+                if level == "linearizable" && line.ev == "request" =>
+            {
+                self.reads.insert((line.n, op));
+                steps.push(Step::BeginRead { n: line.n, op });
             }
             Evidence::Answer { n, op } if self.reads.remove(&(n, op)) => {
                 self.node(n).output(Step::AnswerRead { n, op });
