@@ -35,6 +35,8 @@ module raft {
 
   type Node = {
     role: Role, term: int, vote: int, log: Log, commit: int, applied: int,
+    // The latest term that the node has won since its start.
+    wonTerm: int,
     disk: Stored,
     // The states that memory has had since the state on the disk, oldest first.
     unsynced: List[Stored],
@@ -67,7 +69,7 @@ module raft {
 
   type Step =
     | Start({ nodes: Set[int], voters: Set[int] })
-    // An operator starts an empty node from a snapshot of `log` (§4.4).
+    // An operator gives a node a snapshot of `log` to start from, possibly after its peers (§4.4).
     | Bootstrap({ n: int, log: Log })
     | Send(Message)
     | Receive({ n: int, id: int })
@@ -100,7 +102,7 @@ module raft {
 
   pure def booted(disk: Stored): Node = {
     role: Follower, term: disk.term, vote: disk.vote, log: disk.log, commit: 0, applied: 0,
-    disk: disk, unsynced: [], inbox: [], supported: Set(), confirmed: 0,
+    wonTerm: 0, disk: disk, unsynced: [], inbox: [], supported: Set(), confirmed: 0,
   }
 
   pure val EMPTY: State = {
@@ -174,20 +176,24 @@ module raft {
         p.kind == PreVoteRequest and p.from == m.to and p.log.isUpToDate(me.log)))]
     | VoteRequest => [("vote-durable", me.hasDurableVote(m.term, m.from))]
     | Vote => [("vote-durable", me.hasDurableVote(m.term, m.to))]
-    // A leader may send entries while it is still writing them (§10.2.1).
+    // A leader may send entries while it is still writing them (§10.2.1), or wait for its disk and
+    // step down in the meantime.
     | Append => [
-        ("only-leader-appends", me.role == Leader and m.term == me.term),
+        ("only-leader-appends", m.term == me.term and m.term == me.wonTerm and m.term > 0),
         ("sends-own-entries", m.index <= me.log.length()),
       ]
-    | Ack => [("ack-durable", m.index == 0
-        or me.got(Append, m.term, p => p.from == m.to and agree(me.disk.log, p.log, m.index)))]
+    // The current leader has all committed entries, even if only an old append has arrived (§3.6).
+    | Ack => [("ack-durable", m.index == 0 or me.got(Append, m.term, p => p.from == m.to and or {
+        agree(me.disk.log, p.log, m.index),
+        m.term == me.term and m.index <= me.commit and agree(me.disk.log, me.log, m.index),
+      }))]
     | Notice => []
   })
 
   pure def rules(s: State, step: Step): Rules = match step {
     | Start(_) => [("starts-once", s.nodes == Map())]
     | Bootstrap(a) => [
-        ("bootstraps-empty-node", s.nodes.get(a.n).stored() == { term: 0, vote: 0, log: [] }),
+        ("bootstraps-empty-log", s.nodes.get(a.n).log == []),
         ("bootstraps-alike", s.committed == [] or a.log.isPrefix(s.committed)),
       ]
     | Send(m) => rulesOfSend(s.nodes.get(m.from), m)
@@ -362,7 +368,8 @@ module raft {
         initial: { voters: a.voters, outgoing: Set() },
       }
     | Bootstrap(a) =>
-      s.modify(a.n, me => { ...me, term: a.log.lastTerm(), log: a.log }).withCommit(a.n, a.log.length())
+      s.modify(a.n, me => { ...me, term: larger(me.term, a.log.lastTerm()), log: a.log })
+        .withCommit(a.n, a.log.length())
     | Send(m) =>
       val sent = { ...s, net: s.net.put(m.id, s.packet(m)) }
       if (m.kind != PreVote) sent
@@ -375,7 +382,7 @@ module raft {
     | Campaign(a) => s.modify(a.n, me => { ...me, role: Candidate, term: me.term + 1, vote: a.n })
     | Grant(a) => s.modify(a.n, me => { ...me, vote: a.candidate })
     | Lead(a) => {
-        ...s.update(a.n, me => { ...me, role: Leader }),
+        ...s.update(a.n, me => { ...me, role: Leader, wonTerm: me.term }),
         elected: s.elected.union(Set({ term: s.nodes.get(a.n).term, n: a.n })),
       }
     | StepDown(a) => s.update(a.n, me => { ...me, role: Follower })

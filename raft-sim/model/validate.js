@@ -20,7 +20,7 @@ function validate(model, trace, off) {
   // Quint prefixes a variable with the module that declares it.
   const variable = (wanted) => trace?.vars?.find((name) => name.split('::').at(-1) === wanted);
   const stepsName = variable('steps'), stateName = variable('state');
-  if (!stepsName || !trace.states?.length) {
+  if (!stepsName || !trace.states?.length || !trace.states.every((one) => Array.isArray(one?.[stepsName]))) {
     throw new Error('expected ITF states with the variable `steps`, as `raft-sim export --to itf` writes them');
   }
   const firstBroken = (rules) => model.broken(rules, off)[0];

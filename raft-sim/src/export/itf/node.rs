@@ -236,7 +236,7 @@ impl Node {
 
     fn bootstrap(&mut self, steps: &mut Vec<Step>) {
         let Some(log) = self.snapshot.take() else { return };
-        self.told.view.term = log.last().copied().unwrap_or(0);
+        self.told.view.term = self.told.view.term.max(log.last().copied().unwrap_or(0));
         self.told.view.commit = log.len() as u64;
         self.told.log.clone_from(&log);
         steps.push(Step::Bootstrap { n: self.n, log });
