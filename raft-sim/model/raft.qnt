@@ -272,7 +272,8 @@ module raft {
       val current = s.latestConfig(me.log);
       [
         ("only-leader-reconfigures", me.role == Leader),
-        ("one-change-at-a-time", current.index <= me.commit),
+        // An entry that keeps the voters, such as one that reverts `ToWitness`, changes no quorum.
+        ("one-change-at-a-time", current.index <= me.commit or a.config == current.config),
         ("change-after-own-commit", me.hasOwnCommit()),
         // Two sets that differ in at most one node have no disjoint majorities.
         ("quorums-overlap", tuples(current.config.halves(), a.config.halves()).exists(((x, y)) =>
