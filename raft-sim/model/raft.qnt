@@ -35,11 +35,15 @@ module raft {
 
   type Node = {
     role: Role, term: int, vote: int, log: Log, commit: int, applied: int,
+    // The latest term that the node has won since its start.
+    wonTerm: int,
     disk: Stored,
     // The states that memory has had since the state on the disk, oldest first.
     unsynced: List[Stored],
     // One packet for each kind, sender and term, which sums up all that were received.
     inbox: List[Packet],
+    // The nodes whose pre-vote request was up to date when it arrived, and that await the pre-vote.
+    supported: Set[int],
     // The number of the latest read for which leadership has been confirmed.
     confirmed: int,
   }
@@ -65,9 +69,13 @@ module raft {
 
   type Step =
     | Start({ nodes: Set[int], voters: Set[int] })
+    // An operator gives a node a snapshot of `log` to start from, possibly after its peers (§4.4).
+    | Bootstrap({ n: int, log: Log })
     | Send(Message)
     | Receive({ n: int, id: int })
     | AdoptTerm({ n: int, term: int })
+    // An operator has asked for the node's next election to be in the term after `term`.
+    | SkipTerms({ n: int, term: int })
     | PreCampaign({ n: int })
     | Campaign({ n: int })
     | Grant({ n: int, candidate: int })
@@ -94,7 +102,7 @@ module raft {
 
   pure def booted(disk: Stored): Node = {
     role: Follower, term: disk.term, vote: disk.vote, log: disk.log, commit: 0, applied: 0,
-    disk: disk, unsynced: [], inbox: [], confirmed: 0,
+    wonTerm: 0, disk: disk, unsynced: [], inbox: [], supported: Set(), confirmed: 0,
   }
 
   pure val EMPTY: State = {
@@ -159,26 +167,35 @@ module raft {
   type Rules = List[(str, bool)]
 
   pure def rulesOfSend(me: Node, m: Message): Rules = [
-    // A pre-vote changes no state, so it has nothing to wait for (§9.6).
+    // The term of a pre-vote may be one that its sender has not adopted (§9.6).
     ("term-durable", m.term <= me.disk.term or m.kind.isPreVoting()),
   ].concat(match m.kind {
     | PreVoteRequest => []
-    | PreVote => [("pre-vote-up-to-date", me.inbox.some(p =>
+    // The node decides on arrival or later, and its log may grow while the reply waits for the disk.
+    | PreVote => [("pre-vote-up-to-date", me.supported.contains(m.to) or me.inbox.some(p =>
         p.kind == PreVoteRequest and p.from == m.to and p.log.isUpToDate(me.log)))]
     | VoteRequest => [("vote-durable", me.hasDurableVote(m.term, m.from))]
     | Vote => [("vote-durable", me.hasDurableVote(m.term, m.to))]
-    // A leader may send entries while it is still writing them (§10.2.1).
+    // A leader may send entries while it is still writing them (§10.2.1), or wait for its disk and
+    // step down in the meantime.
     | Append => [
-        ("only-leader-appends", me.role == Leader and m.term == me.term),
+        ("only-leader-appends", m.term == me.term and m.term == me.wonTerm and m.term > 0),
         ("sends-own-entries", m.index <= me.log.length()),
       ]
-    | Ack => [("ack-durable", m.index == 0
-        or me.got(Append, m.term, p => p.from == m.to and agree(me.disk.log, p.log, m.index)))]
+    // The current leader has all committed entries, even if only an old append has arrived (§3.6).
+    | Ack => [("ack-durable", m.index == 0 or me.got(Append, m.term, p => p.from == m.to and or {
+        agree(me.disk.log, p.log, m.index),
+        m.term == me.term and m.index <= me.commit and agree(me.disk.log, me.log, m.index),
+      }))]
     | Notice => []
   })
 
   pure def rules(s: State, step: Step): Rules = match step {
     | Start(_) => [("starts-once", s.nodes == Map())]
+    | Bootstrap(a) => [
+        ("bootstraps-empty-log", s.nodes.get(a.n).log == []),
+        ("bootstraps-alike", s.committed == [] or a.log.isPrefix(s.committed)),
+      ]
     | Send(m) => rulesOfSend(s.nodes.get(m.from), m)
     | Receive(a) => [
         ("is-up", s.nodes.get(a.n).role != Down),
@@ -192,6 +209,7 @@ module raft {
         ("term-grows", a.term > me.term),
         ("term-was-received", me.inbox.some(p => p.term == a.term and not(p.kind.isPreVoting()))),
       ]
+    | SkipTerms(a) => [("term-grows", a.term > s.nodes.get(a.n).term)]
     | PreCampaign(a) => [("is-up", s.nodes.get(a.n).role != Down)]
     | Campaign(a) =>
       val me = s.nodes.get(a.n);
@@ -254,7 +272,8 @@ module raft {
       val current = s.latestConfig(me.log);
       [
         ("only-leader-reconfigures", me.role == Leader),
-        ("one-change-at-a-time", current.index <= me.commit),
+        // An entry that keeps the voters, such as one that reverts `ToWitness`, changes no quorum.
+        ("one-change-at-a-time", current.index <= me.commit or a.config == current.config),
         ("change-after-own-commit", me.hasOwnCommit()),
         // Two sets that differ in at most one node have no disjoint majorities.
         ("quorums-overlap", tuples(current.config.halves(), a.config.halves()).exists(((x, y)) =>
@@ -321,6 +340,8 @@ module raft {
     })
     {
       ...me, inbox: me.inbox.select(p => not(isSame(p))).append(merged),
+      supported: if (new.kind == PreVoteRequest and new.log.isUpToDate(me.log))
+        me.supported.union(Set(new.from)) else me.supported,
       confirmed: if (new.kind == Append) larger(me.confirmed, new.confirmed) else me.confirmed,
     }
 
@@ -347,15 +368,22 @@ module raft {
         ...s, nodes: a.nodes.mapBy(_ => booted({ term: 0, vote: 0, log: [] })),
         initial: { voters: a.voters, outgoing: Set() },
       }
-    | Send(m) => { ...s, net: s.net.put(m.id, s.packet(m)) }
+    | Bootstrap(a) =>
+      s.modify(a.n, me => { ...me, term: larger(me.term, a.log.lastTerm()), log: a.log })
+        .withCommit(a.n, a.log.length())
+    | Send(m) =>
+      val sent = { ...s, net: s.net.put(m.id, s.packet(m)) }
+      if (m.kind != PreVote) sent
+      else sent.update(m.from, me => { ...me, supported: me.supported.exclude(Set(m.to)) })
     | Receive(a) => s.update(a.n, me => me.receive(s.net.get(a.id))).confirm(a.n)
     | AdoptTerm(a) => s.modify(a.n, me => { ...me, role: Follower, term: a.term, vote: 0 })
+    | SkipTerms(a) => s.modify(a.n, me => { ...me, term: a.term, vote: 0 })
     | PreCampaign(a) => s.update(a.n, me =>
         { ...me, role: PreCandidate, inbox: me.inbox.select(p => p.kind != PreVote) })
     | Campaign(a) => s.modify(a.n, me => { ...me, role: Candidate, term: me.term + 1, vote: a.n })
     | Grant(a) => s.modify(a.n, me => { ...me, vote: a.candidate })
     | Lead(a) => {
-        ...s.update(a.n, me => { ...me, role: Leader }),
+        ...s.update(a.n, me => { ...me, role: Leader, wonTerm: me.term }),
         elected: s.elected.union(Set({ term: s.nodes.get(a.n).term, n: a.n })),
       }
     | StepDown(a) => s.update(a.n, me => { ...me, role: Follower })

@@ -7,13 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use raft_json::Value;
 
 use super::{
-    node::Node,
+    node::{Cause, Node},
     step::{Kind, Set, Step},
 };
 use crate::{
-    explain::evidence::{self, Evidence, Field, Message, NodeInput, NodeOutput},
+    explain::evidence::{self, Evidence, Field, Message, NodeInput, NodeOutput, Terms},
     outcome::Line,
+    schedule::Operation,
 };
+
+/// The model keeps every entry of every log, including those that a snapshot covers.
+const INDEX_MAX: u64 = 1_000_000;
 
 /// Everything that identifies a message. Recorded messages have no number, and those that a fault
 /// replays lose theirs. A node then receives the latest of the messages that look alike.
@@ -68,9 +72,17 @@ impl Translator {
             }
         }
 
+        let is_inheritance = |fact: &Evidence| matches!(fact, Evidence::Inherited(_));
+        let is_bootstrap =
+            |fact: &Evidence| matches!(fact, Evidence::Input { input: NodeInput::Bootstrap, .. });
+        if facts.iter().any(is_inheritance) && !facts.iter().any(is_bootstrap) {
+            return Err("a node starts from entries that the run lacks; record each server from \
+                        its first start");
+        }
+
         let mut steps = Vec::new();
         for fact in facts {
-            self.see(line.n, fact, &mut steps)?;
+            self.see(line, fact, &mut steps)?;
         }
         for node in self.nodes.values_mut() {
             node.catch_up(&mut steps);
@@ -88,16 +100,36 @@ impl Translator {
         Ok(())
     }
 
-    /// Takes in one fact of an event at the node `at`.
-    fn see(&mut self, at: u64, fact: Evidence, steps: &mut Vec<Step>) -> Result<(), &'static str> {
+    /// Takes in one fact of `line`.
+    fn see(
+        &mut self,
+        line: &Line,
+        fact: Evidence,
+        steps: &mut Vec<Step>,
+    ) -> Result<(), &'static str> {
         match fact {
             Evidence::Rewritten {} | Evidence::Input { input: NodeInput::Recovery, .. } => {
                 return Err("an operator forces a recovery");
             }
-            Evidence::Inherited(_) => return Err("a node starts from entries that the run lacks"),
             Evidence::UnsyncedLost { .. } => {
                 return Err("a power loss discards writes that a node has read back");
             }
+
+            Evidence::Log { terms, .. }
+            | Evidence::Base { terms, .. }
+            | Evidence::Durable { terms, .. }
+                if count(&terms) > INDEX_MAX =>
+            {
+                return Err("a log has more than a million entries");
+            }
+
+            Evidence::Input { n, input: NodeInput::Bootstrap } => {
+                self.node(n).see_cause(Cause::Bootstrap);
+            }
+            Evidence::Request { n, what: Operation::Campaign { ahead } } => {
+                self.node(n).see_election_request(ahead);
+            }
+            Evidence::Handles { n, .. } => self.node(n).see_cause(Cause::Queue),
 
             Evidence::Log { n, from, terms } => self.node(n).see_log(from, &terms),
             Evidence::Base { n, terms } => self.node(n).see_snapshot(&terms),
@@ -114,20 +146,34 @@ impl Translator {
                 }
             }
 
+            // Chunks belong to the transport. The node learns only of the complete snapshot.
+            Evidence::Sent { message, .. } | Evidence::Received { message, .. }
+                if message.kind == "chunk" => {}
             Evidence::Sent { n, peer, message } => {
                 let (kind, index) = classify(&message, self.node(n).is_or_was_leader());
                 let id = self.send((n, peer), kind, message.term, index);
                 let label = Label::new((n, peer), message);
+                // A server may also send an append without its entries, and does not record that copy.
+                if label.id.is_none() && label.kind == "append" {
+                    let copy = self.send((n, peer), kind, label.term, 0);
+                    let kind = "heartbeat".to_owned();
+                    self.messages.insert(Label { kind, entries: None, ..label.clone() }, copy);
+                }
                 self.messages.insert(Label { id: None, ..label.clone() }, id);
                 self.messages.insert(label, id);
             }
             Evidence::Received { n, peer, message } => {
-                let mut label = Label::new((peer, n), message);
-                if !self.messages.contains_key(&label) {
-                    label.id = None;
+                let (kind, index) = classify(&message, false);
+                self.node(n).see_message(peer, kind, message.term, index);
+
+                let label = Label::new((peer, n), message);
+                let alike = Label { id: None, ..label.clone() };
+                let id = self.messages.get(&label).or_else(|| self.messages.get(&alike)).copied();
+                if id.is_none() && label.id.is_none() && !self.node(peer).is_up() {
+                    return Err("a message arrives from a node whose recording is missing or has \
+                                lost its last steps");
                 }
-                steps
-                    .push(Step::Receive { n, id: self.messages.get(&label).copied().unwrap_or(0) });
+                steps.push(Step::Receive { n, id: id.unwrap_or(0) });
             }
             Evidence::Output { n, output: NodeOutput::SendSnapshot { to, snapshot, .. } } => {
                 let term = self.node(n).term();
@@ -146,9 +192,12 @@ impl Translator {
             Evidence::Output { n, output: NodeOutput::Install { index } } => {
                 self.node(n).output(Step::Load { n, index });
             }
-            Evidence::ReadLevel { op, level } if level == "linearizable" => {
-                self.reads.insert((at, op));
-                steps.push(Step::BeginRead { n: at, op });
+            // The clients of the runtime state their level before any node has the request.
+            Evidence::ReadLevel { op, level }
+                if level == "linearizable" && line.ev == "request" =>
+            {
+                self.reads.insert((line.n, op));
+                steps.push(Step::BeginRead { n: line.n, op });
             }
             Evidence::Answer { n, op } if self.reads.remove(&(n, op)) => {
                 self.node(n).output(Step::AnswerRead { n, op });
@@ -165,6 +214,10 @@ impl Translator {
         self.node(from).output(Step::Send { id, kind, from, to, term, index });
         id
     }
+}
+
+fn count(terms: &Terms) -> u64 {
+    terms.iter().fold(0, |sum, (_, count)| sum.saturating_add(*count))
 }
 
 /// Returns the kind that `message` has in the model, and the log index that it states.
