@@ -83,6 +83,11 @@ impl Store {
         write.checked().await.inspect_err(|_| self.has_failed.store(true, Relaxed))
     }
 
+    /// Takes the time of a storage call, and returns the result that openraft gets.
+    pub async fn access(&self) -> io::Result<()> {
+        self.storage.access().await.inspect_err(|_| self.has_failed.store(true, Relaxed))
+    }
+
     /// Returns whether openraft has received an error, which is a reason to stop.
     pub fn has_failed(&self) -> bool {
         self.has_failed.load(Relaxed)

@@ -4,12 +4,14 @@
 //! moves. An adapter implements [`AsyncRaft`], and gives the library the node's [`Storage`] and
 //! [`Network`]. The library itself stays as it is. `docs/simulate/async.md` has a tutorial.
 
+mod delay;
 mod executor;
 mod log;
 mod machine;
 mod members;
 mod network;
 mod node;
+mod operator;
 mod process;
 mod server;
 mod snapshot;
@@ -29,6 +31,7 @@ pub use self::{
     executor::random,
     members::Members,
     network::Network,
+    operator::OperatorRequest,
     snapshot::Snapshot,
     state::Completion,
     storage::{HardState, Storage},
@@ -49,6 +52,10 @@ pub trait AsyncRaft: Sized + 'static {
     const VERSION: &'static str = "";
     /// The guarantees that the simulator checks.
     const PROMISES: Promises = PROMISES;
+    /// Whether [`read`](Self::read) is called on every node, and not only on leaders.
+    const FOLLOWERS_READ: bool = false;
+    /// Whether [`operate`](Self::operate) is called.
+    const HAS_OPERATOR: bool = false;
 
     /// Declares the lawful ways in which the library departs from the simulator's rules.
     fn declare(liberties: &mut Liberties) {
@@ -72,13 +79,22 @@ pub trait AsyncRaft: Sized + 'static {
     fn write(&self, command: Bytes) -> impl Future<Output = Outcome>;
 
     /// Waits until a read of this node's state machine is linearizable. Returns `false` to reject the
-    /// read. It is called only while the status shows a leader.
+    /// read. Without [`FOLLOWERS_READ`](Self::FOLLOWERS_READ), it is called only while the status shows a
+    /// leader.
     fn read(&self) -> impl Future<Output = bool>;
 
     /// Tries to make exactly `voters` the voters. It is called only on a leader, and only if the adapter
     /// declares [`Liberties::members_only`].
     fn reconfigure(&self, voters: Vec<NodeId>) -> impl Future<Output = ()> {
         let _ = voters;
+        async {}
+    }
+
+    /// Passes an operator's `request` to the library, if the adapter sets
+    /// [`HAS_OPERATOR`](Self::HAS_OPERATOR). The requests about members also need
+    /// [`Liberties::members_only`], and go only to leaders.
+    fn operate(&self, request: OperatorRequest) -> impl Future<Output = ()> {
+        let _ = request;
         async {}
     }
 

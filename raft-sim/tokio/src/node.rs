@@ -9,12 +9,13 @@ use std::{
 use raft_sim::{
     fuzz::guard::CaughtPanic,
     process::{Answer, Effect, Input, NodeView, Notice, Start},
+    schedule::Operation,
     units::Ns,
     workload::reads::Level,
 };
 
 use crate::{
-    Bytes, Role, Status,
+    Bytes, NodeId, OperatorRequest, Role, Status,
     executor::Executor,
     process::TaskHost,
     server::{Job, Server, Starter},
@@ -27,7 +28,7 @@ const STEPS_PER_ELECTION: u64 = 32;
 /// The resolution of tokio's timers.
 const STEP_MIN_NS: Ns = 1_000_000;
 
-/// The ticket of a membership change, whose result is never reported. Real tickets start at 1.
+/// The ticket of an operator's request, whose result is never reported. Real tickets start at 1.
 const NO_TICKET: u64 = 0;
 
 pub(crate) struct RunningNode {
@@ -35,6 +36,8 @@ pub(crate) struct RunningNode {
     pub(crate) shared: Shared,
     /// The adapter, once it has started.
     server: Rc<RefCell<Option<Rc<dyn Server>>>>,
+    starter: &'static Starter,
+    id: NodeId,
     status: Status,
     changes_members: bool,
     step_ns: Ns,
@@ -47,7 +50,7 @@ pub(crate) struct RunningNode {
 
 impl RunningNode {
     pub(crate) fn boot(
-        starter: &Starter,
+        starter: &'static Starter,
         start: &Start<'_>,
         words: Bytes,
         changes_members: bool,
@@ -62,6 +65,8 @@ impl RunningNode {
             executor: executor.map_err(|error| format!("tokio cannot start: {error}"))?,
             shared: shared.clone(),
             server: Rc::default(),
+            starter,
+            id: start.node,
             status: Status::default(),
             changes_members,
             step_ns: (start.plan.knobs.election_ns / STEPS_PER_ELECTION).max(STEP_MIN_NS),
@@ -71,7 +76,7 @@ impl RunningNode {
             panic: None,
         };
 
-        let started = (starter.0)(start, &shared);
+        let started = (starter.start)(start, &shared);
         let slot = Rc::clone(&node.server);
         node.executor.spawn(async move {
             match started.await {
@@ -139,13 +144,14 @@ impl RunningNode {
     }
 
     fn accept(&mut self, input: Input<TaskHost>) -> Option<Answer> {
+        let is_leader = self.status.role == Role::Leader;
         match input {
             Input::Receive { message, .. } if message.is_reply => {
                 self.shared.lock().calls.on_reply(message)
             }
             Input::Receive { from, message } => self.spawn(Job::Serve { from, request: message }),
             Input::Propose(command) | Input::ProposeWith(command, _) => {
-                return Some(self.admit(|ticket| Job::Write { ticket, command }));
+                return Some(self.admit(is_leader, |ticket| Job::Write { ticket, command }));
             }
             Input::ReadWith(read)
                 if read.level == Level::Local
@@ -154,13 +160,11 @@ impl RunningNode {
                 return Some(Answer::Refused { why: "not-offered", hint: self.status.leader });
             }
             Input::Read | Input::ReadWith(_) => {
-                return Some(self.admit(|ticket| Job::Read { ticket }));
+                let may_read = is_leader || self.starter.followers_read && self.has_started();
+                return Some(self.admit(may_read, |ticket| Job::Read { ticket }));
             }
-            Input::Operate(operation)
-                if self.changes_members && self.status.role == Role::Leader =>
-            {
-                let current = self.shared.lock().log.configuration().configuration.clone();
-                self.spawn(Job::Reconfigure(operation.voters_after(current.voters())?));
+            Input::Operate(operation) if self.has_started() => {
+                self.spawn(self.job_for(&operation)?);
                 return Some(Answer::Accepted(NO_TICKET));
             }
             Input::Persisted(write) => {
@@ -190,9 +194,27 @@ impl RunningNode {
         None
     }
 
-    /// Spawns a client's request under a new ticket, or rejects it if this node is not the leader.
-    fn admit(&mut self, job: impl FnOnce(u64) -> Job) -> Answer {
-        if self.status.role != Role::Leader {
+    fn has_started(&self) -> bool {
+        self.server.borrow().is_some()
+    }
+
+    /// Returns the job that carries out `operation`, if the adapter has one.
+    fn job_for(&self, operation: &Operation) -> Option<Job> {
+        let state = self.shared.lock();
+        let current = &state.log.configuration().configuration;
+        let may_change_members = self.changes_members && self.status.role == Role::Leader;
+        if may_change_members && let Some(voters) = operation.voters_after(current.voters()) {
+            return Some(Job::Reconfigure(voters));
+        }
+
+        let request = OperatorRequest::of(operation, self.id, current)?;
+        let is_allowed = may_change_members || !request.changes_members();
+        (self.starter.has_operator && is_allowed).then_some(Job::Operate(request))
+    }
+
+    /// Spawns a client's request under a new ticket, or refers the client to the leader.
+    fn admit(&mut self, may_serve: bool, job: impl FnOnce(u64) -> Job) -> Answer {
+        if !may_serve {
             return Answer::Refused { why: "not-leader", hint: self.status.leader };
         }
 
@@ -208,11 +230,12 @@ impl RunningNode {
     }
 
     /// Notifies the simulator if the library reports other voters than its log contains. The two
-    /// may differ while a write or an apply is in flight.
+    /// may differ while a storage call is pending.
     fn compare_voters(&self) {
         let Status { voters, outgoing, .. } = &self.status;
         let mut state = self.shared.lock();
-        if voters.is_empty() || !state.writes.is_idle() || !state.machine.is_idle() {
+        let is_idle = state.writes.is_idle() && state.machine.is_idle() && state.delays.is_idle();
+        if voters.is_empty() || !is_idle {
             return;
         }
 

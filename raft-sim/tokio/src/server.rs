@@ -5,8 +5,8 @@ use std::{pin::Pin, rc::Rc, sync::Arc};
 use raft_sim::process::{Effect, Ending, Notice, Start};
 
 use crate::{
-    AsyncRaft, Bytes, Network, Node, NodeId, Outcome, Status, Storage, network::Packet,
-    state::Shared,
+    AsyncRaft, Bytes, Network, Node, NodeId, OperatorRequest, Outcome, Status, Storage,
+    network::Packet, state::Shared,
 };
 
 type Task<T> = Pin<Box<dyn Future<Output = T>>>;
@@ -18,6 +18,7 @@ pub(crate) enum Job {
     Write { ticket: u64, command: Bytes },
     Read { ticket: u64 },
     Reconfigure(Vec<NodeId>),
+    Operate(OperatorRequest),
 }
 
 /// An adapter of any type.
@@ -34,6 +35,7 @@ impl<R: AsyncRaft> Server for R {
             Job::Write { ticket, command } => Box::pin(write(self, ticket, command, shared)),
             Job::Read { ticket } => Box::pin(read(self, ticket, shared)),
             Job::Reconfigure(voters) => Box::pin(async move { self.reconfigure(voters).await }),
+            Job::Operate(request) => Box::pin(async move { self.operate(request).await }),
         }
     }
 
@@ -80,11 +82,15 @@ async fn read(raft: Rc<impl AsyncRaft>, ticket: u64, shared: Shared) {
 }
 
 /// Starts the nodes of one system.
-pub(crate) struct Starter(pub(crate) fn(&Start<'_>, &Shared) -> Task<Started>);
+pub(crate) struct Starter {
+    pub(crate) start: fn(&Start<'_>, &Shared) -> Task<Started>,
+    pub(crate) followers_read: bool,
+    pub(crate) has_operator: bool,
+}
 
 impl Starter {
     pub(crate) const fn of<R: AsyncRaft>() -> Self {
-        Self(|start, shared| {
+        let start = |start: &Start<'_>, shared: &Shared| -> Task<Started> {
             let node = Node {
                 id: start.node,
                 voters: start.voters.to_vec(),
@@ -93,6 +99,7 @@ impl Starter {
                 network: Network::new(shared.clone()),
             };
             Box::pin(async { Ok(Rc::new(R::start(node).await?) as Rc<dyn Server>) })
-        })
+        };
+        Self { start, followers_read: R::FOLLOWERS_READ, has_operator: R::HAS_OPERATOR }
     }
 }

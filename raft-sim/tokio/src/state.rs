@@ -13,7 +13,7 @@ use raft_sim::process::{Effect, Notice, Start};
 use tokio::sync::oneshot;
 
 use crate::{
-    Bytes, HardState, LogPosition, Members, Snapshot, log::Log, machine::Machine,
+    Bytes, HardState, LogPosition, Members, Snapshot, delay::Delays, log::Log, machine::Machine,
     members::ConfigurationAt, network::Calls, process::TaskHost, writes::Writes,
 };
 
@@ -22,6 +22,7 @@ pub(crate) struct State {
     pub(crate) log: Log,
     pub(crate) writes: Writes,
     pub(crate) machine: Machine,
+    pub(crate) delays: Delays,
     pub(crate) calls: Calls,
     /// The highest id of a node.
     pub(crate) nodes: u64,
@@ -67,6 +68,7 @@ impl Shared {
             log: Log::new(image, configuration.clone()),
             writes: Writes::default(),
             machine: Machine::new(snapshot, configuration),
+            delays: Delays::new(start.plan),
             calls: Calls::new(start.boot),
             nodes: start.plan.nodes().into(),
             effects: VecDeque::new(),

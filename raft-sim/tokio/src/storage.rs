@@ -1,12 +1,12 @@
 //! The disk and the state machine of a node, as the library uses them.
 
-use std::ops::RangeBounds;
+use std::{io, ops::RangeBounds};
 
 use raft_sim::process::{Effect, HardRecord, Publish};
 
 use crate::{
     Bytes, Completion, Entry, LogIndex, LogPosition, Members, NodeId, Save, Snapshot, Term,
-    state::Shared, writes::NO_WRITE,
+    delay::Delay, state::Shared, writes::NO_WRITE,
 };
 
 /// The values that a node stores next to its log.
@@ -30,6 +30,29 @@ pub struct HardState {
 pub struct Storage(pub(crate) Shared);
 
 impl Storage {
+    /// Takes the time that a call of a real store may take. Await it at the start of each `async` method
+    /// of the library's storage interface, so that the library's other tasks can overtake the call.
+    ///
+    /// It returns at once unless the run has the axis `disk-latency`. In those runs, it may also yield,
+    /// sleep for up to an election timeout, or wait for the writes in flight.
+    ///
+    /// # Errors
+    /// Fails if it has waited for a disk whose writes fail. See [`Completion::checked`].
+    pub async fn access(&self) -> io::Result<()> {
+        let (delay, _pending) = self.0.enter().delays.begin();
+        match delay {
+            Delay::None => {}
+            Delay::Turns(turns) => {
+                for _ in 0..turns {
+                    tokio::task::yield_now().await;
+                }
+            }
+            Delay::Sleep(duration) => tokio::time::sleep(duration).await,
+            Delay::Queue => self.save(Save::default()).checked().await?,
+        }
+        Ok(())
+    }
+
     /// Returns the values that were saved last.
     #[must_use]
     pub fn hard_state(&self) -> HardState {

@@ -29,12 +29,20 @@ const PANIC_IN_TIMER: u8 = 7;
 const GAP_IN_LOG: u8 = 8;
 const PANIC_IN_DROP: u8 = 9;
 const UNWRAPPED_SAVE: u8 = 10;
+const UNCONFIRMED_FOLLOWER_READ: u8 = 11;
+const PANIC_AT_REQUEST: u8 = 12;
+const RACE_WITH_STORAGE: u8 = 13;
+/// The library is correct, and its adapter uses every optional part of the host.
+const NO_MISTAKE: u8 = 14;
 
-struct Flawed<const MISTAKE: u8>(Small);
+struct Flawed<const MISTAKE: u8>(Small, Storage);
 
 impl<const MISTAKE: u8> AsyncRaft for Flawed<MISTAKE> {
     type Request = Request;
     type Reply = Reply;
+
+    const FOLLOWERS_READ: bool = matches!(MISTAKE, UNCONFIRMED_FOLLOWER_READ | NO_MISTAKE);
+    const HAS_OPERATOR: bool = matches!(MISTAKE, PANIC_AT_REQUEST | NO_MISTAKE);
 
     async fn start(node: Node<Request, Reply>) -> Result<Self, String> {
         match MISTAKE {
@@ -48,10 +56,16 @@ impl<const MISTAKE: u8> AsyncRaft for Flawed<MISTAKE> {
             UNWRAPPED_SAVE => drop(tokio::spawn(keep_saving(node.storage.clone()))),
             _ => {}
         }
-        Small::start(node).await.map(Self)
+        let storage = node.storage.clone();
+        Ok(Self(Small::start(node).await?, storage))
     }
 
     async fn serve(&self, from: NodeId, request: Request) -> Option<(MessageLabel, Reply)> {
+        if matches!(MISTAKE, RACE_WITH_STORAGE | NO_MISTAKE) {
+            let before = self.1.last();
+            self.1.access().await.ok()?;
+            assert!(MISTAKE == NO_MISTAKE || before == self.1.last(), "the log has changed");
+        }
         self.0.serve(from, request).await
     }
 
@@ -69,7 +83,15 @@ impl<const MISTAKE: u8> AsyncRaft for Flawed<MISTAKE> {
     }
 
     async fn read(&self) -> bool {
-        MISTAKE == UNCONFIRMED_READ || self.0.read().await
+        match MISTAKE {
+            UNCONFIRMED_READ => true,
+            UNCONFIRMED_FOLLOWER_READ if self.status().role != Role::Leader => true,
+            _ => self.0.read().await,
+        }
+    }
+
+    async fn operate(&self, request: OperatorRequest) {
+        assert_eq!(MISTAKE, NO_MISTAKE, "an operator asks for {request:?}");
     }
 
     fn status(&self) -> Status {
@@ -161,6 +183,36 @@ fn a_destructor_cannot_fail_a_run_because_a_crash_runs_none() {
 #[test]
 fn a_write_that_leaves_a_gap_stops_the_node() {
     assert_found::<GAP_IN_LOG>("the node writes after index 9");
+}
+
+fn seeds_with(axis: AxisId, is_enabled: bool) -> impl Iterator<Item = u64> {
+    (0..).filter(move |seed| swarm::plan("mixed", *seed).unwrap().has(axis) == is_enabled).take(4)
+}
+
+#[test]
+fn followers_get_reads_if_the_adapter_asks_for_them() {
+    assert_found::<UNCONFIRMED_FOLLOWER_READ>("read-index:");
+}
+
+#[test]
+fn requests_of_an_operator_reach_only_an_adapter_that_asks_for_them() {
+    let seeds = || seeds_with(AxisId::Leadership, true);
+    let failure = first_failure(&system::<Flawed<PANIC_AT_REQUEST>>("flawed"), seeds()).unwrap();
+    assert!(failure.contains("an operator asks for"), "{failure}");
+    assert_eq!(first_failure(&system::<Flawed<PANIC_IN_DROP>>("flawed"), seeds()), None);
+}
+
+#[test]
+fn other_tasks_overtake_a_storage_call_only_on_a_slow_disk() {
+    let racing = system::<Flawed<RACE_WITH_STORAGE>>("flawed");
+    let failure = first_failure(&racing, seeds_with(AxisId::DiskLatency, true)).unwrap();
+    assert!(failure.contains("the log has changed"), "{failure}");
+    assert_eq!(first_failure(&racing, seeds_with(AxisId::DiskLatency, false)), None);
+}
+
+#[test]
+fn the_optional_parts_of_the_host_blame_no_correct_library() {
+    assert_eq!(first_failure(&system::<Flawed<NO_MISTAKE>>("correct"), 0..10), None);
 }
 
 #[test]

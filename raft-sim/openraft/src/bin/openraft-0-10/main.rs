@@ -1,53 +1,79 @@
 //! All commands of `raft-sim`, for openraft 0.10.
 
+mod habits;
 mod network;
+mod operator;
+mod pipeline;
 mod storage;
 mod types;
 
-use std::{collections::BTreeSet, process::ExitCode, sync::Arc};
+use std::{process::ExitCode, sync::Arc, time::Duration};
 
 use openraft10::{
-    Config, EmptyNode, Raft, ReadPolicy, ServerState, SnapshotPolicy,
+    Config, Raft, ReadPolicy, ServerState, SnapshotPolicy,
     async_runtime::WatchReceiver,
     errors::{ClientWriteError, RaftError},
 };
 use raft_sim_openraft::{Metrics, Settings, Store};
 use raft_sim_tokio::{
-    AsyncRaft, Bytes, Liberties, MessageLabel, Node, NodeId, Outcome, Status, random, system,
+    AsyncRaft, Bytes, Liberties, MessageLabel, Node, NodeId, OperatorRequest, Outcome, Status,
+    random, system,
 };
-use tokio::sync::Mutex;
+use tokio::time::timeout;
 
 use self::{
+    habits::Habits,
     network::{Dialer, Reply, Request},
+    operator::Operator,
+    pipeline::Arrivals,
     storage::Disk,
     types::{Command, SeededTokio, Types},
 };
 
 fn main() -> ExitCode {
-    raft_sim::cli::main(&[system::<Openraft>("openraft-0.10")])
+    raft_sim::cli::main(&[
+        system::<Openraft<false>>("openraft-0.10"),
+        system::<Openraft<true>>("openraft-0.10-varied"),
+    ])
 }
 
-struct Openraft {
+/// A node. With `IS_VARIED`, each start samples the options that the plan does not set.
+struct Openraft<const IS_VARIED: bool> {
     raft: Raft<Types, Disk>,
     store: Store,
-    /// Held during a membership change.
-    changing: Mutex<()>,
+    dialer: Dialer,
+    operator: Operator,
+    arrivals: Arrivals,
+    read_timeout: Duration,
 }
 
-impl AsyncRaft for Openraft {
+impl<const IS_VARIED: bool> Openraft<IS_VARIED> {
+    async fn read_as_leader(&self) -> Option<()> {
+        let uses_lease = self.dialer.habits.reads_by_lease;
+        let policy = if uses_lease { ReadPolicy::LeaseRead } else { ReadPolicy::ReadIndex };
+        let linearizer = self.raft.get_local_read_linearizer(policy).await.ok()?;
+        linearizer.await_ready(&self.raft).await.ok().map(drop)
+    }
+}
+
+impl<const IS_VARIED: bool> AsyncRaft for Openraft<IS_VARIED> {
     type Request = Request;
     type Reply = Reply;
+
+    const FOLLOWERS_READ: bool = true;
+    const HAS_OPERATOR: bool = true;
 
     fn declare(liberties: &mut Liberties) {
         liberties.members_only = true;
         liberties.ballots = true;
         liberties.drops_conflicting_log = true;
         liberties.inherits_commit = true;
+        liberties.reads_by_lease = IS_VARIED;
     }
 
     async fn start(node: Node<Request, Reply>) -> Result<Self, String> {
         let settings = Settings::of(&node.plan);
-        let config = Config {
+        let mut config = Config {
             election_timeout_min: settings.election_min_ms,
             election_timeout_max: settings.election_max_ms,
             heartbeat_interval: settings.heartbeat_ms,
@@ -59,17 +85,28 @@ impl AsyncRaft for Openraft {
             enable_pre_vote: Some(node.plan.knobs.pre_vote),
             ..Config::default()
         };
+        let habits = if IS_VARIED { Habits::sample(&mut config) } else { Habits::default() };
         let config = config.validate().map_err(|error| error.to_string())?;
 
         let store = Store::new(&node);
-        let dialer = Dialer { network: node.network, store: store.clone() };
-        let disk = Disk(store.clone());
-        let raft = Raft::new(node.id.0, Arc::new(config), dialer, disk.clone(), disk);
-        let raft = SeededTokio::scope(random(), raft).await;
-        Ok(Self { raft: raft.map_err(|error| error.to_string())?, store, changing: Mutex::new(()) })
+        let dialer = Dialer { network: node.network, store: store.clone(), habits };
+        let disk = Disk::new(store.clone(), habits);
+        let raft = Raft::new(node.id.0, Arc::new(config), dialer.clone(), disk.clone(), disk);
+        let raft = SeededTokio::scope(random(), raft).await.map_err(|error| error.to_string())?;
+        Ok(Self {
+            operator: Operator::new(raft.clone(), store.clone()),
+            arrivals: Arrivals::default(),
+            read_timeout: Duration::from_millis(2 * settings.election_max_ms),
+            raft,
+            store,
+            dialer,
+        })
     }
 
     async fn serve(&self, from: NodeId, request: Request) -> Option<(MessageLabel, Reply)> {
+        if let Request::Append(_, Some(link)) = request {
+            self.arrivals.await_turn(link).await?;
+        }
         request.serve(&self.raft, from).await
     }
 
@@ -82,29 +119,25 @@ impl AsyncRaft for Openraft {
     }
 
     async fn read(&self) -> bool {
-        self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_ok()
+        let leader = self.raft.metrics().borrow_watched().current_leader;
+        let Some(leader) = leader else { return false };
+        if leader == *self.raft.node_id() {
+            return self.read_as_leader().await.is_some();
+        }
+
+        let read = async {
+            let linearizer = self.dialer.read_index(NodeId(leader)).await?;
+            linearizer.await_ready(&self.raft).await.ok()
+        };
+        matches!(timeout(self.read_timeout, read).await, Ok(Some(_)))
     }
 
     async fn reconfigure(&self, voters: Vec<NodeId>) {
-        let voters: BTreeSet<u64> = voters.into_iter().map(|voter| voter.0).collect();
-        let current = self.raft.metrics().borrow_watched().membership_config.voter_ids().collect();
-        for voter in voters.difference(&current) {
-            if self.raft.add_learner(*voter, EmptyNode {}, true).await.is_err() {
-                return;
-            }
-        }
+        self.operator.replace_voters(voters.into_iter().map(|voter| voter.0).collect()).await;
+    }
 
-        // A change during a joint configuration can add a third set of voters, which the simulator
-        // cannot store. Complete the earlier change instead.
-        let Ok(_only_change) = self.changing.try_lock() else { return };
-        let effective =
-            self.raft.with_raft_state(|state| state.membership_state.effective().clone());
-        let Ok(effective) = effective.await else { return };
-        let voters = match &effective.membership().get_joint_config()[..] {
-            [old, new] if voters != *old => new.clone(),
-            _ => voters,
-        };
-        let _may_fail = self.raft.change_membership(voters, false).await;
+    async fn operate(&self, request: OperatorRequest) {
+        self.operator.carry_out(request).await;
     }
 
     fn status(&self) -> Status {

@@ -1,29 +1,43 @@
 //! The requests between the nodes of openraft 0.10.
 
+use std::time::Duration;
+
+use futures_util::Stream;
 use openraft10::{
-    EmptyNode, Raft, RaftNetworkFactory, RaftNetworkV2,
-    errors::{NetworkError, RPCError, ReplicationClosed, StreamingError},
-    network::RPCOption,
+    EmptyNode, Raft, RaftNetworkFactory, RaftNetworkV2, ReadPolicy,
+    base::{BoxFuture, BoxStream},
+    errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
+    network::{RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest,
-        VoteResponse,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use raft_sim_openraft::Store;
 use raft_sim_tokio::{self as sim, LogIndex, MessageKind, MessageLabel, Network, NodeId, Term};
 use tokio::time::timeout;
 
-use crate::storage::Disk;
-use crate::types::{self, LogId, Snapshot, Types, Vote, term};
+use crate::{
+    habits::Habits,
+    pipeline::{self, Link},
+    storage::Disk,
+    types::{self, Linearizer, LogId, Snapshot, Types, Vote, term},
+};
 
-type Result<T, E = RPCError<Types>> = std::result::Result<T, E>;
+pub type Result<T, E = RPCError<Types>> = std::result::Result<T, E>;
+
+/// A number that the simulator has not assigned, because it has no kind for this message.
+const TRANSFER_REPLY: MessageKind = MessageKind(100);
 
 #[derive(Clone, Debug)]
 pub enum Request {
-    Append(AppendEntriesRequest<Types>),
+    Append(AppendEntriesRequest<Types>, Option<Link>),
     PreVote(VoteRequest<Types>),
     Vote(VoteRequest<Types>),
     Snapshot(Vote, sim::Snapshot),
+    Transfer(TransferLeaderRequest<Types>),
+    /// A follower asks for the entry that it must apply before a read.
+    ReadIndex,
 }
 
 #[derive(Clone, Debug)]
@@ -31,12 +45,14 @@ pub enum Reply {
     Append(AppendResult<Types>),
     Vote(VoteResponse<Types>),
     Snapshot(Vote),
+    Transfer(TransferLeaderResponse<Types>),
+    ReadIndex(Option<Linearizer>),
 }
 
 impl Request {
     fn label(&self) -> MessageLabel {
         match self {
-            Self::Append(append) => MessageLabel::append(
+            Self::Append(append, _) => MessageLabel::append(
                 term(append.vote),
                 index(append.prev_log_id),
                 last_index(append),
@@ -48,6 +64,10 @@ impl Request {
             // The label has term 0, because the proposed term of a pre-vote is not persisted.
             Self::PreVote(_) => MessageLabel::plain(MessageKind::PRE_VOTE, Term::ZERO),
             Self::Snapshot(vote, data) => MessageLabel::snapshot(term(*vote), data.last().index),
+            Self::Transfer(request) => {
+                MessageLabel::plain(MessageKind::TIMEOUT_NOW, term(*request.from_leader()))
+            }
+            Self::ReadIndex => MessageLabel::plain(MessageKind::READ_INDEX, Term::ZERO),
         }
     }
 
@@ -57,7 +77,7 @@ impl Request {
         from: NodeId,
     ) -> Option<(MessageLabel, Reply)> {
         Some(match self {
-            Self::Append(append) => {
+            Self::Append(append, _) => {
                 let theirs = term(append.vote);
                 let reply = raft.append_entries(append).await.ok()?;
                 let label = match reply {
@@ -86,6 +106,15 @@ impl Request {
                 let matched = (vote == leader_vote).then_some(last);
                 (MessageLabel::append_reply(term(vote), matched), Reply::Snapshot(vote))
             }
+            Self::Transfer(request) => {
+                let reply = raft.handle_transfer_leader(request).await.ok()?;
+                (MessageLabel::plain(TRANSFER_REPLY, Term::ZERO), Reply::Transfer(reply))
+            }
+            Self::ReadIndex => {
+                let linearizer = raft.get_read_linearizer(ReadPolicy::ReadIndex).await.ok();
+                let label = MessageLabel::plain(MessageKind::READ_INDEX_REPLY, Term::ZERO);
+                (label, Reply::ReadIndex(linearizer))
+            }
         })
     }
 }
@@ -102,6 +131,17 @@ fn last_index(append: &AppendEntriesRequest<Types>) -> LogIndex {
 pub struct Dialer {
     pub network: Network<Request, Reply>,
     pub store: Store,
+    pub habits: Habits,
+}
+
+impl Dialer {
+    /// Asks `leader` for the entry that this node must apply before a read.
+    pub async fn read_index(&self, leader: NodeId) -> Option<Linearizer> {
+        match self.network.call(leader, Request::ReadIndex.label(), Request::ReadIndex).await {
+            Reply::ReadIndex(linearizer) => linearizer,
+            other => unreachable!("{other:?} answers no read"),
+        }
+    }
 }
 
 impl RaftNetworkFactory<Types> for Dialer {
@@ -118,13 +158,28 @@ pub struct Connection {
 }
 
 impl Connection {
-    async fn call(
-        &self,
-        request: Request,
-        option: RPCOption,
-    ) -> Result<Reply, NetworkError<Types>> {
+    async fn call(&self, request: Request, ttl: Duration) -> Result<Reply> {
         let call = self.dialer.network.call(self.peer, request.label(), request);
-        timeout(option.soft_ttl(), call).await.map_err(|error| NetworkError::new(&error))
+        timeout(ttl, call).await.map_err(|error| {
+            if self.dialer.habits.reports_unreachable {
+                Unreachable::new(&error).into()
+            } else {
+                NetworkError::new(&error).into()
+            }
+        })
+    }
+
+    pub async fn append(
+        &self,
+        append: AppendEntriesRequest<Types>,
+        link: Option<Link>,
+        ttl: Duration,
+    ) -> Result<AppendResult<Types>> {
+        self.dialer.store.observe_commit(append.leader_commit.map(|id| id.index));
+        match self.call(Request::Append(append, link), ttl).await? {
+            Reply::Append(reply) => Ok(reply),
+            other => unreachable!("{other:?} answers no append"),
+        }
     }
 }
 
@@ -133,13 +188,27 @@ impl RaftNetworkV2<Types> for Connection {
 
     async fn append_entries(
         &mut self,
-        append: AppendEntriesRequest<Types>,
+        mut append: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendResult<Types>> {
-        self.dialer.store.observe_commit(append.leader_commit.map(|id| id.index));
-        match self.call(Request::Append(append), option).await? {
-            Reply::Append(reply) => Ok(reply),
-            other => unreachable!("{other:?} answers no append"),
+        if self.dialer.habits.halves_appends {
+            append.entries.truncate(append.entries.len().div_ceil(2));
+        }
+        self.append(append, None, option.soft_ttl()).await
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        appends: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>>>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
+    {
+        if self.dialer.habits.pipelines {
+            Box::pin(async move { Ok(pipeline::send(self, appends, option.soft_ttl())) })
+        } else {
+            stream_append_sequential(self, appends, option)
         }
     }
 
@@ -148,7 +217,7 @@ impl RaftNetworkV2<Types> for Connection {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>> {
-        match self.call(Request::Vote(request), option).await? {
+        match self.call(Request::Vote(request), option.soft_ttl()).await? {
             Reply::Vote(reply) => Ok(reply),
             other => unreachable!("{other:?} answers no vote request"),
         }
@@ -159,7 +228,7 @@ impl RaftNetworkV2<Types> for Connection {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>> {
-        match self.call(Request::PreVote(request), option).await? {
+        match self.call(Request::PreVote(request), option.soft_ttl()).await? {
             Reply::Vote(reply) => Ok(reply),
             other => unreachable!("{other:?} answers no pre-vote request"),
         }
@@ -172,9 +241,20 @@ impl RaftNetworkV2<Types> for Connection {
         _: impl Future<Output = ReplicationClosed>,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        match self.call(Request::Snapshot(vote, snapshot.snapshot), option).await? {
+        match self.call(Request::Snapshot(vote, snapshot.snapshot), option.soft_ttl()).await? {
             Reply::Snapshot(vote) => Ok(SnapshotResponse::new(vote)),
             other => unreachable!("{other:?} answers no snapshot"),
+        }
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<Types>,
+        option: RPCOption,
+    ) -> Result<TransferLeaderResponse<Types>> {
+        match self.call(Request::Transfer(request), option.soft_ttl()).await? {
+            Reply::Transfer(reply) => Ok(reply),
+            other => unreachable!("{other:?} answers no transfer"),
         }
     }
 }

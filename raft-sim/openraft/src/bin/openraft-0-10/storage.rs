@@ -1,6 +1,13 @@
 //! The log and the state machine of openraft 0.10.
 
-use std::{io::Result, ops::RangeBounds};
+use std::{
+    io::Result,
+    ops::RangeBounds,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
 
 use futures_util::{Stream, TryStreamExt};
 use openraft10::{
@@ -9,20 +16,43 @@ use openraft10::{
     type_config::alias::SnapshotMetaOf,
 };
 use raft_sim_openraft::{Store, VoteState};
-use raft_sim_tokio::{self as sim, Completion, LogIndex};
+use raft_sim_tokio::{self as sim, Completion, LogIndex, random};
 
-use crate::types::{self, Entry, LeaderId, LogId, Snapshot, StoredMembership, Types, Vote};
+use crate::{
+    habits::Habits,
+    types::{self, Entry, LeaderId, LogId, Snapshot, StoredMembership, Types, Vote},
+};
 
 #[derive(Clone)]
-pub struct Disk(pub Store);
+pub struct Disk {
+    store: Store,
+    habits: Habits,
+    /// The last index that openraft has purged, or 0. The log can also shrink when a snapshot is installed.
+    purged: Arc<AtomicU64>,
+}
+
+impl Disk {
+    pub fn new(store: Store, habits: Habits) -> Self {
+        Self { store, habits, purged: Arc::default() }
+    }
+}
 
 impl RaftLogReader<Types> for Disk {
-    async fn try_get_log_entries<R: RangeBounds<u64>>(&mut self, indexes: R) -> Result<Vec<Entry>> {
-        Ok(self.0.entries(indexes).map(types::decode).collect())
+    async fn try_get_log_entries<R: RangeBounds<u64> + Clone>(
+        &mut self,
+        indexes: R,
+    ) -> Result<Vec<Entry>> {
+        let first = self.store.entries(indexes.clone()).next().map(|entry| entry.position.index.0);
+        self.store.access().await?;
+
+        // openraft promises its store to postpone a purge until no task reads those entries.
+        let is_purged = first.is_some_and(|first| (1..=self.purged.load(Relaxed)).contains(&first));
+        assert!(!is_purged, "openraft has purged entries while it reads them");
+        Ok(self.store.entries(indexes).map(types::decode).collect())
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>> {
-        let VoteState { ballot, is_committed: committed } = self.0.vote();
+        let VoteState { ballot, is_committed: committed } = self.store.vote();
         Ok(Some(Vote {
             leader_id: LeaderId { term: ballot.term, node_id: ballot.node },
             committed,
@@ -35,8 +65,8 @@ impl RaftLogStorage<Types> for Disk {
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>> {
         Ok(LogState {
-            last_purged_log_id: self.0.purged().map(types::log_id),
-            last_log_id: Some(types::log_id(self.0.storage.last())),
+            last_purged_log_id: self.store.purged().map(types::log_id),
+            last_log_id: Some(types::log_id(self.store.storage.last())),
         })
     }
 
@@ -45,12 +75,22 @@ impl RaftLogStorage<Types> for Disk {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<()> {
-        self.0.result_of(self.0.save_vote(types::vote_state(*vote))).await
+        self.store.access().await?;
+        self.store.result_of(self.store.save_vote(types::vote_state(*vote))).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<()> {
-        self.0.observe_commit(committed.map(|id| id.index));
+        self.store.observe_commit(committed.map(|id| id.index));
+        self.store.access().await?;
+        if self.habits.saves_commit {
+            let commit = committed.map(types::position).unwrap_or_default();
+            self.store.result_of(self.store.save_commit(commit)).await?;
+        }
         Ok(())
+    }
+
+    async fn read_committed(&mut self) -> Result<Option<LogId>> {
+        Ok(self.store.saved_commit().map(types::log_id))
     }
 
     async fn append<I: IntoIterator<Item = Entry>>(
@@ -58,18 +98,25 @@ impl RaftLogStorage<Types> for Disk {
         entries: I,
         callback: IOFlushed<Types>,
     ) -> Result<()> {
-        let write = self.0.append(entries.into_iter().map(types::encode));
-        let store = self.0.clone();
+        let entries: Vec<_> = entries.into_iter().map(types::encode).collect();
+        self.store.access().await?;
+
+        let write = self.store.append(entries.into_iter());
+        let store = self.store.clone();
         tokio::spawn(async move { callback.io_completed(store.result_of(write).await) });
-        Ok(())
+        // The callback may run before this call returns.
+        self.store.access().await
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<()> {
-        self.0.result_of(self.0.truncate_after(last.map_or(0, |id| id.index))).await
+        self.store.access().await?;
+        self.store.result_of(self.store.truncate_after(last.map_or(0, |id| id.index))).await
     }
 
     async fn purge(&mut self, last: LogId) -> Result<()> {
-        self.0.storage.compact(LogIndex(last.index));
+        self.store.access().await?;
+        self.store.storage.compact(LogIndex(last.index));
+        self.purged.store(last.index, Relaxed);
         Ok(())
     }
 }
@@ -79,8 +126,8 @@ impl RaftStateMachine<Types> for Disk {
     type SnapshotBuilder = Capture;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership)> {
-        let Some(applied) = self.0.applied() else { return Ok(Default::default()) };
-        let (position, members) = self.0.storage.applied_members();
+        let Some(applied) = self.store.applied() else { return Ok(Default::default()) };
+        let (position, members) = self.store.storage.applied_members();
         Ok((Some(types::log_id(applied)), types::stored_membership(position, members)))
     }
 
@@ -89,13 +136,21 @@ impl RaftStateMachine<Types> for Disk {
         entries: S,
     ) -> Result<()> {
         let (entries, clients): (Vec<_>, Vec<_>) = entries.try_collect().await?;
-        self.0.apply(entries.into_iter().map(types::encode)).await;
+        self.store.access().await?;
+        self.store.apply(entries.into_iter().map(types::encode)).await;
         clients.into_iter().flatten().for_each(|client| client.send(()));
         Ok(())
     }
 
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Capture> {
+        if !force && self.habits.defers_snapshots && random().is_multiple_of(3) {
+            return None;
+        }
+        Some(self.get_snapshot_builder().await)
+    }
+
     async fn get_snapshot_builder(&mut self) -> Capture {
-        Capture(self.0.storage.take_snapshot())
+        Capture { snapshot: self.store.storage.take_snapshot(), store: self.store.clone() }
     }
 
     async fn install_snapshot(
@@ -103,21 +158,28 @@ impl RaftStateMachine<Types> for Disk {
         _: &SnapshotMetaOf<Types>,
         data: sim::Snapshot,
     ) -> Result<()> {
-        self.0.storage.install(data).await;
+        self.store.access().await?;
+        self.store.storage.install(data).await;
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>> {
-        Ok(self.0.storage.snapshot().map(types::snapshot))
+        self.store.access().await?;
+        Ok(self.store.storage.snapshot().map(types::snapshot))
     }
 }
 
-pub struct Capture(Completion<sim::Snapshot>);
+pub struct Capture {
+    snapshot: Completion<sim::Snapshot>,
+    store: Store,
+}
 
 impl RaftSnapshotBuilder<Types> for Capture {
     type SnapshotData = sim::Snapshot;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot> {
-        Ok(types::snapshot((&mut self.0).await))
+        let snapshot = (&mut self.snapshot).await;
+        self.store.access().await?;
+        Ok(types::snapshot(snapshot))
     }
 }

@@ -16,6 +16,7 @@ openraft10::declare_raft_types!(pub Types: D = Command, R = (), Node = EmptyNode
 pub type SeededTokio = DeterministicRng<TokioRuntime>;
 pub type Entry = EntryOf<Types>;
 pub type LeaderId = LeaderIdOf<Types>;
+pub type Linearizer = openraft10::raft::linearizable_read::Linearizer<Types>;
 pub type LogId = LogIdOf<Types>;
 pub type Membership = openraft10::Membership<u64, EmptyNode>;
 pub type Snapshot = SnapshotOf<Types, sim::Snapshot>;
