@@ -75,7 +75,7 @@ impl RaftLogStorage<Types> for Disk {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<()> {
-        self.store.access().await?;
+        // No delay comes before this write, because the status of the node follows from the saved vote.
         self.store.result_of(self.store.save_vote(types::vote_state(*vote))).await
     }
 
