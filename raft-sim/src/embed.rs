@@ -199,7 +199,7 @@ impl<M: Model> BorrowedTest<'_, M> {
         (self.reset)();
         let start = |host| -> MainTask<'_> { (self.driver)(host) };
         let outcome = guard::catch(|| run::<M>(&start, self.excluded, schedule, options));
-        outcome.unwrap_or_else(|panic| cut_short(&place(), format!("the driver {panic}")))
+        outcome.unwrap_or_else(|panic| cut_short(&place(), format!("the driver {panic}"), false))
     }
 }
 

@@ -5,6 +5,7 @@ use raft_core::{
     ReadRequest, Rejected, Role,
 };
 
+use crate::Error;
 use crate::{
     disk::{Disk, hard_state},
     driver::Parcel,
@@ -74,7 +75,7 @@ impl Cluster {
         spares: u64,
         options: &Options,
         checks: Checks,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let initial = Configuration::new((1..=voters).map(NodeId)).unwrap_or_default();
         let mut cluster = Self::new(checks);
         for id in 1..=voters + spares {
@@ -97,10 +98,10 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the node rejects its disk or its options.
-    pub fn restart(&mut self, id: u64) -> Result<(), String> {
+    pub fn restart(&mut self, id: u64) -> Result<(), Error> {
         let now = self.now;
         let booted = self.server_mut(id)?.boot(now, |_| ());
-        booted.map_err(|error| format!("n{id} cannot boot from its own disk: {error}"))
+        booted.map_err(|error| format!("n{id} cannot boot from its own disk: {error}").into())
     }
 
     /// Makes the safety checks forget the votes and the state of server `id`. Call it when the test
@@ -129,18 +130,17 @@ impl Cluster {
         leaders.max_by_key(|server| server.node.term()).map(|server| server.id)
     }
 
-    pub(crate) fn position(&self, id: u64) -> Result<usize, String> {
-        self.servers
-            .iter()
-            .position(|server| server.id == id)
-            .ok_or_else(|| format!("there is no n{id}; the cluster has the nodes {:?}", self.ids()))
+    pub(crate) fn position(&self, id: u64) -> Result<usize, Error> {
+        self.servers.iter().position(|server| server.id == id).ok_or_else(|| {
+            format!("there is no n{id}; the cluster has the nodes {:?}", self.ids()).into()
+        })
     }
 
     /// Returns server `id`.
     ///
     /// # Errors
     /// Fails if there is no such server.
-    pub fn server(&self, id: u64) -> Result<&Server, String> {
+    pub fn server(&self, id: u64) -> Result<&Server, Error> {
         self.position(id).map(|at| &self.servers[at])
     }
 
@@ -148,7 +148,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if there is no such server.
-    pub fn server_mut(&mut self, id: u64) -> Result<&mut Server, String> {
+    pub fn server_mut(&mut self, id: u64) -> Result<&mut Server, Error> {
         self.position(id).map(|at| &mut self.servers[at])
     }
 
@@ -156,7 +156,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if there is no such server.
-    pub fn clock(&self, id: u64) -> Result<Instant, String> {
+    pub fn clock(&self, id: u64) -> Result<Instant, Error> {
         Ok(self.server(id)?.clock.read(self.now))
     }
 
@@ -168,7 +168,7 @@ impl Cluster {
         &mut self,
         id: u64,
         method: impl FnOnce(&mut Node, Instant) -> Result<T, E>,
-    ) -> Result<Result<T, E>, String> {
+    ) -> Result<Result<T, E>, Error> {
         let at = self.position(id)?;
         let server = &mut self.servers[at];
         let now = server.clock.read(self.now);
@@ -200,7 +200,7 @@ impl Cluster {
         &mut self,
         id: u64,
         input: Input,
-    ) -> Result<Result<Accepted, Rejected>, String> {
+    ) -> Result<Result<Accepted, Rejected>, Error> {
         let read = if let Input::ReadWith(request) = &input { Some(*request) } else { None };
         let before = self.safety.last_observed(id);
         let result = self.call(id, |node, now| node.step(now, input))?;
@@ -224,7 +224,7 @@ impl Cluster {
         id: u64,
         issued: Issued,
         read: Option<ReadRequest>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let read = read.unwrap_or_default();
         // A local read may be stale, so only its own minimum index binds it.
         let local = read.level == ReadLevel::Local;
@@ -237,7 +237,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Returns the violated invariant.
-    pub fn check_nodes(&mut self) -> Result<(), String> {
+    pub fn check_nodes(&mut self) -> Result<(), Error> {
         for server in self.servers.iter().filter(|server| server.up) {
             let verdict = self.safety.observe(server);
             self.safety.filter(verdict)?;
@@ -250,7 +250,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Returns the violated invariant.
-    pub fn check_logs(&mut self) -> Result<(), String> {
+    pub fn check_logs(&mut self) -> Result<(), Error> {
         let verdict = self.safety.compare_servers(&self.servers);
         self.safety.filter(verdict)
     }
@@ -259,7 +259,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Returns a message that lists the handles of the pending requests.
-    pub fn check_requests_ended(&self, id: u64) -> Result<(), String> {
+    pub fn check_requests_ended(&self, id: u64) -> Result<(), Error> {
         self.server(id)?.requests.check_none_pending(id)
     }
 }

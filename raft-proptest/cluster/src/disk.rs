@@ -10,6 +10,7 @@ use raft_core::{
     LogIndex, LogPosition, NodeId, Persist, PersistAck, SnapshotMeta, StageId,
 };
 
+use crate::Error;
 use crate::machine::Image;
 
 /// How much of the written data a [`Disk`] stores.
@@ -126,7 +127,7 @@ impl Disk {
     ///
     /// # Errors
     /// Fails if [`Disk::publish`] would reject one of them.
-    pub fn check_pending(&self) -> Result<(), String> {
+    pub fn check_pending(&self) -> Result<(), Error> {
         self.clone().crash(usize::MAX).map(drop)
     }
 
@@ -140,7 +141,7 @@ impl Disk {
     ///
     /// # Errors
     /// Fails if [`Disk::publish`] rejects a write.
-    pub fn complete(&mut self, nth: usize) -> Result<Option<PersistAck>, String> {
+    pub fn complete(&mut self, nth: usize) -> Result<Option<PersistAck>, Error> {
         let Some((write, done)) = self.pending.iter_mut().filter(|(_, done)| !done).nth(nth) else {
             return Ok(None);
         };
@@ -158,7 +159,7 @@ impl Disk {
     ///
     /// # Errors
     /// Fails if [`Disk::publish`] rejects a write.
-    pub fn crash(&mut self, kept: usize) -> Result<usize, String> {
+    pub fn crash(&mut self, kept: usize) -> Result<usize, Error> {
         let pending = std::mem::take(&mut self.pending);
         for (write, _) in pending.iter().take(kept) {
             self.publish(write)?;
@@ -173,7 +174,7 @@ impl Disk {
     /// # Errors
     /// Fails if the write does not fit the disk's contents, for example because it leaves a gap in
     /// the log or changes a vote.
-    pub fn publish(&mut self, write: &Persist) -> Result<(), String> {
+    pub fn publish(&mut self, write: &Persist) -> Result<(), Error> {
         if self.contents != Contents::HardStateOnly {
             if let Some(publish) = write.snapshot() {
                 self.publish_snapshot(&publish.meta, publish.stage, publish.keep_log)?;
@@ -185,10 +186,13 @@ impl Disk {
         let old = &self.hard;
         let changes_vote = new.term == old.term && old.vote.is_some() && new.vote != old.vote;
         if new.term < old.term || changes_vote {
-            return Err(format!(
-                "inv:one-vote-per-term: a write replaces term {} and vote {:?} with term {} and \
+            return Err(Error::broken(
+                "one-vote-per-term",
+                format!(
+                    "a write replaces term {} and vote {:?} with term {} and \
                  vote {:?}; the term must not decrease and a vote must not change within its term",
-                old.term, old.vote, new.term, new.vote
+                    old.term, old.vote, new.term, new.vote
+                ),
             ));
         }
 
@@ -201,10 +205,11 @@ impl Disk {
         meta: &SnapshotMeta,
         stage: Option<StageId>,
         keep_log: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let at = meta.position;
         let base = self.base();
-        let fail = |why: String| Err(format!("a write publishes the snapshot at {at}, but {why}"));
+        let fail =
+            |why: String| Err(format!("a write publishes the snapshot at {at}, but {why}").into());
         if at.index < base.index {
             return fail(format!("the disk holds a newer snapshot at {base}"));
         }
@@ -239,13 +244,13 @@ impl Disk {
         }
     }
 
-    fn write_log(&mut self, write: &Persist) -> Result<(), String> {
+    fn write_log(&mut self, write: &Persist) -> Result<(), Error> {
         if let Some(from) = write.truncate_from() {
             let base = self.base();
             if from <= base.index {
                 return Err(format!(
                     "a write truncates the log from index {from}, which the snapshot at {base} covers"
-                ));
+                ).into());
             }
             self.log.retain(|(position, _)| position.index < from);
         }
@@ -254,11 +259,14 @@ impl Disk {
             let last = self.last();
             let next = entry.position;
             if next.index != last.index.next() || next.term < last.term {
-                return Err(format!(
-                    "inv:lane-order: a write appends entry {next} after {last}; expected index {} \
+                return Err(Error::broken(
+                    "lane-order",
+                    format!(
+                        "a write appends entry {next} after {last}; expected index {} \
                      and a term of at least {}",
-                    last.index.next(),
-                    last.term
+                        last.index.next(),
+                        last.term
+                    ),
                 ));
             }
             self.log.push((next, entry.entry.clone()));
@@ -278,13 +286,13 @@ impl Disk {
     ///
     /// # Errors
     /// Fails if the durable snapshot does not cover `upto`.
-    pub fn compact_to(&mut self, upto: LogIndex) -> Result<(), String> {
+    pub fn compact_to(&mut self, upto: LogIndex) -> Result<(), Error> {
         let covered = self.base().index;
         if upto > covered && self.contents != Contents::HardStateOnly {
             return Err(format!(
                 "the node compacts its log up to index {upto}, but the durable snapshot covers only \
                  index {covered}"
-            ));
+            ).into());
         }
         self.log.retain(|(position, _)| position.index > upto);
         Ok(())

@@ -5,6 +5,7 @@ use raft_core::{
     Origin, Output, ReceivedSnapshot, Rejected, SendFailure, SendSnapshot, StageId, Term,
 };
 
+use crate::Error;
 use crate::{
     cluster::{Checks, Cluster},
     invariants,
@@ -27,7 +28,7 @@ pub struct Parcel {
 }
 
 /// A node's response to an input, or the invariant that was violated on the way.
-type Response = Result<Result<Accepted, Rejected>, String>;
+type Response = Result<Result<Accepted, Rejected>, Error>;
 
 impl Cluster {
     /// Checks one output of node `id` and starts the work that it requests. Work that the server is
@@ -36,7 +37,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Returns the invariant that the output violates.
-    pub fn execute(&mut self, id: u64, output: Output) -> Result<Vec<Input>, String> {
+    pub fn execute(&mut self, id: u64, output: Output) -> Result<Vec<Input>, Error> {
         let at = self.position(id)?;
         let server = &mut self.servers[at];
         self.safety.filter(invariants::allowed_output(server, &output))?;
@@ -76,7 +77,9 @@ impl Cluster {
             Output::DiscardSnapshot(stage) => {
                 let discarded = server.disk.stages.remove(&stage.0);
                 if discarded.is_none() && server.has_machine() {
-                    return Err(format!("n{id} discards stage {stage}, which holds no snapshot"));
+                    return Err(
+                        format!("n{id} discards stage {stage}, which holds no snapshot").into()
+                    );
                 }
             }
             Output::CompactTo(upto) => server.compact_to(upto)?,
@@ -107,13 +110,14 @@ impl Cluster {
     /// # Errors
     /// Fails if the step violates an invariant, or if a node that has not halted rejects the report.
     /// Rejecting fetched entries as stale is not a failure.
-    pub fn report(&mut self, id: u64, input: Input) -> Result<(), String> {
+    pub fn report(&mut self, id: u64, input: Input) -> Result<(), Error> {
         // Entries that were read back become useless if the log is truncated in the meantime.
         let may_be_stale = matches!(input, Input::EntriesRead { .. });
         match self.step_only(id, input)? {
             Err(Rejected::Stale) if may_be_stale => Ok(()),
             Err(why) if self.server(id)?.node.halted().is_none() => {
-                Err(format!("n{id} rejected the result of work that it had requested: {why}"))
+                Err(format!("n{id} rejected the result of work that it had requested: {why}")
+                    .into())
             }
             _ => Ok(()),
         }
@@ -123,7 +127,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Returns the first violated invariant.
-    pub fn poll_one(&mut self, id: u64) -> Result<bool, String> {
+    pub fn poll_one(&mut self, id: u64) -> Result<bool, Error> {
         let Some(output) = self.server_mut(id)?.node.poll() else { return Ok(false) };
         for input in self.execute(id, output)? {
             self.report(id, input)?;
@@ -135,7 +139,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Returns the first violated invariant.
-    pub fn drain(&mut self, id: u64) -> Result<(), String> {
+    pub fn drain(&mut self, id: u64) -> Result<(), Error> {
         while self.poll_one(id)? {}
         invariants::consistent(&self.server(id)?.node)
     }
@@ -172,7 +176,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Returns the first violated invariant.
-    pub fn deliver(&mut self, matches: impl Fn(&Envelope) -> bool) -> Result<(), String> {
+    pub fn deliver(&mut self, matches: impl Fn(&Envelope) -> bool) -> Result<(), Error> {
         for envelope in self.net.take(matches) {
             if self.server(envelope.to.0)?.up {
                 let _rejected = self.receive(envelope)?;
@@ -186,7 +190,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if an invariant is violated, or if the nodes never stop sending.
-    pub fn deliver_all(&mut self) -> Result<(), String> {
+    pub fn deliver_all(&mut self) -> Result<(), Error> {
         for _ in 0..ROUNDS_MAX {
             let has_messages = self.net.flights.iter().any(|flight| !flight.held);
             let has_parcels = !self.slow_parcels && !self.parcels.is_empty();
@@ -199,7 +203,7 @@ impl Cluster {
             }
         }
 
-        Err(format!("messages are still in flight after {ROUNDS_MAX} rounds of delivery"))
+        Err(format!("messages are still in flight after {ROUNDS_MAX} rounds of delivery").into())
     }
 
     /// Returns an id for storing snapshot data that no server has used yet.
@@ -245,7 +249,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Returns the first violated invariant.
-    pub fn deliver_parcel(&mut self, parcel: Parcel) -> Result<bool, String> {
+    pub fn deliver_parcel(&mut self, parcel: Parcel) -> Result<bool, Error> {
         let Parcel { from, send, image } = parcel;
         let up = self.server(send.to.0)?.up;
         if up {
@@ -259,7 +263,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Returns the first violated invariant.
-    pub fn deliver_parcels(&mut self) -> Result<(), String> {
+    pub fn deliver_parcels(&mut self) -> Result<(), Error> {
         for parcel in std::mem::take(&mut self.parcels) {
             let from = parcel.from;
             let id = parcel.send.id;
@@ -280,7 +284,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Returns the first violated invariant.
-    pub fn run(&mut self, nanos: u64) -> Result<(), String> {
+    pub fn run(&mut self, nanos: u64) -> Result<(), Error> {
         let end = self.now.plus(nanos);
         loop {
             self.deliver_all()?;
@@ -303,7 +307,7 @@ impl Cluster {
 
 impl Server {
     /// Adds an output to the apply queue and, unless the state machine is slow, executes the queue.
-    fn enqueue(&mut self, output: Output) -> Result<Vec<Input>, String> {
+    fn enqueue(&mut self, output: Output) -> Result<Vec<Input>, Error> {
         if !self.slow_apply && !self.has_machine() {
             // Without a state machine, reporting the newest output covers all earlier ones.
             self.lane.clear();
@@ -319,7 +323,7 @@ impl Server {
         Ok(reports)
     }
 
-    fn parcel_for(&self, send: SendSnapshot) -> Result<Parcel, String> {
+    fn parcel_for(&self, send: SendSnapshot) -> Result<Parcel, Error> {
         let image = match self.disk.image(&send.meta) {
             Some(image) => image,
             None if !self.has_machine() => Image::without_data(send.meta.clone()),
@@ -327,13 +331,14 @@ impl Server {
                 return Err(format!(
                     "n{} sends the snapshot at {}, which is not on its disk",
                     self.id, send.meta.position
-                ));
+                )
+                .into());
             }
         };
         Ok(Parcel { from: self.id, send, image })
     }
 
-    fn compact_to(&mut self, upto: LogIndex) -> Result<(), String> {
+    fn compact_to(&mut self, upto: LogIndex) -> Result<(), Error> {
         // A witness has no state machine, and neither has a former witness that was removed.
         let no_data = self.node.membership() == Membership::Witness
             || self.disk.snapshot.as_ref().is_some_and(|image| image.meta.lacks_data());
@@ -342,7 +347,8 @@ impl Server {
             return Err(format!(
                 "n{} compacts its log up to index {upto}, but has applied only index {applied}",
                 self.id
-            ));
+            )
+            .into());
         }
 
         self.disk.compact_to(upto)

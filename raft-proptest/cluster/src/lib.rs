@@ -3,7 +3,7 @@
 //! A [`Cluster`] holds servers, a [`Network`] and a clock. Each [`Server`] has a real node, a
 //! [`Disk`] and a state machine. Nothing happens by itself: the test decides which message arrives,
 //! which write completes and how far the clock moves. The cluster checks invariants as it goes (see
-//! [`Checks`]), and every method that can find a violation returns it as an error message.
+//! [`Checks`]), and every method that can find a violation returns it as an [`Error`].
 //!
 //! ```
 //! use raft_cluster::{Checks, Cluster};
@@ -11,11 +11,11 @@
 //!
 //! let mut cluster = Cluster::with_voters(3, 0, &Options::default(), Checks::All)?;
 //! cluster.run(2_000_000_000)?;
-//! let leader = cluster.leader().ok_or("no leader after two seconds")?;
+//! let leader = cluster.leader().expect("a leader after two seconds");
 //! assert!(cluster.step(leader, Input::Propose("x".into()))?.is_ok());
 //! cluster.run(1_000_000_000)?;
 //! assert!(cluster.servers.iter().all(|server| server.machine.applied == 2));
-//! # Ok::<(), String>(())
+//! # Ok::<(), raft_cluster::Error>(())
 //! ```
 //!
 //! The [`script`] module runs scenario scripts on such a cluster. This package's only dependency in
@@ -24,6 +24,7 @@
 mod cluster;
 mod disk;
 mod driver;
+mod error;
 mod history;
 mod invariants;
 mod machine;
@@ -35,6 +36,7 @@ mod server;
 pub use cluster::{Checks, Cluster};
 pub use disk::{Contents, Disk, hard_state};
 pub use driver::Parcel;
+pub use error::Error;
 pub use history::History;
 pub use invariants::{Requests, check_successor};
 pub use machine::{Image, Machine};

@@ -1,5 +1,6 @@
 //! The state machine of a test server, and its snapshots.
 
+use crate::Error;
 use raft_core::{Entry, LogPosition, SnapshotMeta};
 
 const FNV_PRIME: u64 = 0x0100_0000_01b3;
@@ -18,12 +19,15 @@ impl Machine {
     ///
     /// # Errors
     /// Fails if `position` is not the next index.
-    pub fn skip(&mut self, position: LogPosition) -> Result<(), String> {
+    pub fn skip(&mut self, position: LogPosition) -> Result<(), Error> {
         let expected = self.applied + 1;
         if position.index.0 != expected {
-            return Err(format!(
-                "inv:apply-once-in-order: the state machine received entry {position}, expected \
+            return Err(Error::broken(
+                "apply-once-in-order",
+                format!(
+                    "the state machine received entry {position}, expected \
                  index {expected}"
+                ),
             ));
         }
 
@@ -35,7 +39,7 @@ impl Machine {
     ///
     /// # Errors
     /// Fails if `position` is not the next index.
-    pub fn apply(&mut self, position: LogPosition, entry: &Entry) -> Result<(), String> {
+    pub fn apply(&mut self, position: LogPosition, entry: &Entry) -> Result<(), Error> {
         self.skip(position)?;
         for byte in position.term.0.to_le_bytes().iter().chain(&entry.payload) {
             self.hash = (self.hash ^ u64::from(*byte)).wrapping_mul(FNV_PRIME);

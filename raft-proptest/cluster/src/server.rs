@@ -10,6 +10,7 @@ use raft_core::{
     ReadEntries, SnapshotId, SnapshotMeta, SnapshotTaken,
 };
 
+use crate::Error;
 use crate::{
     disk::{Contents, Disk, hard_state},
     history::History,
@@ -129,7 +130,7 @@ impl Server {
     ///
     /// # Errors
     /// Fails only if the core cannot boot from an empty disk with the default options.
-    pub fn new(disk: Disk, initial: Configuration, options: Options) -> Result<Self, String> {
+    pub fn new(disk: Disk, initial: Configuration, options: Options) -> Result<Self, Error> {
         // A placeholder node with an empty disk fills the field until the first boot, which may
         // fail.
         let blank = Disk::empty(hard_state(1)).boot(1, &Configuration::default());
@@ -168,7 +169,7 @@ impl Server {
     ///
     /// # Errors
     /// Fails if a surviving write does not fit the disk's contents.
-    pub fn crash(&mut self, kept: usize) -> Result<usize, String> {
+    pub fn crash(&mut self, kept: usize) -> Result<usize, Error> {
         self.up = false;
         self.lane.clear();
         self.takes.clear();
@@ -222,7 +223,7 @@ impl Server {
     ///
     /// # Errors
     /// Fails if the output does not continue from the state machine's applied index.
-    pub fn execute_next(&mut self) -> Result<Option<Input>, String> {
+    pub fn execute_next(&mut self) -> Result<Option<Input>, Error> {
         match self.lane.pop_front() {
             Some(Output::Apply(apply)) => self.apply(&apply).map(Some),
             Some(Output::TakeSnapshot { id, meta }) => self.capture(id, *meta),
@@ -232,7 +233,7 @@ impl Server {
                 }
                 Ok(Some(Input::Applied(meta.index())))
             }
-            Some(other) => Err(format!("{other:?} does not belong in the apply queue")),
+            Some(other) => Err(format!("{other:?} does not belong in the apply queue").into()),
             None => Ok(None),
         }
     }
@@ -241,7 +242,7 @@ impl Server {
     ///
     /// # Errors
     /// Fails like [`Server::execute_next`].
-    pub fn execute_all(&mut self) -> Result<Option<Input>, String> {
+    pub fn execute_all(&mut self) -> Result<Option<Input>, Error> {
         let mut last = None;
         while !self.lane.is_empty() {
             last = self.execute_next()?.or(last);
@@ -249,7 +250,7 @@ impl Server {
         Ok(last)
     }
 
-    fn apply(&mut self, apply: &Apply) -> Result<Input, String> {
+    fn apply(&mut self, apply: &Apply) -> Result<Input, Error> {
         if self.has_machine() {
             for at in apply.entries.iter() {
                 if apply.skipped {
@@ -262,7 +263,10 @@ impl Server {
             }
         }
 
-        let last = apply.entries.last().ok_or("the node emitted an Apply with no entries")?;
+        let last = apply
+            .entries
+            .last()
+            .ok_or_else(|| "the node emitted an Apply with no entries".to_owned())?;
         Ok(Input::Applied(last.index))
     }
 
@@ -270,7 +274,7 @@ impl Server {
         &mut self,
         id: SnapshotId,
         mut meta: SnapshotMeta,
-    ) -> Result<Option<Input>, String> {
+    ) -> Result<Option<Input>, Error> {
         let index = meta.index().0;
         let machine = self.machine;
         if !self.has_machine() {
@@ -285,10 +289,13 @@ impl Server {
             return Ok(Some(Input::SnapshotFailed(id)));
         }
         if machine.applied != index {
-            return Err(format!(
-                "inv:snapshot-agrees: n{} takes a snapshot at index {index}, but its state machine \
+            return Err(Error::broken(
+                "snapshot-agrees",
+                format!(
+                    "n{} takes a snapshot at index {index}, but its state machine \
                  is at index {}",
-                self.id, machine.applied
+                    self.id, machine.applied
+                ),
             ));
         }
 
@@ -298,7 +305,7 @@ impl Server {
         Ok(None)
     }
 
-    fn install(&mut self, meta: &SnapshotMeta) -> Result<(), String> {
+    fn install(&mut self, meta: &SnapshotMeta) -> Result<(), Error> {
         let id = self.id;
         let index = meta.index().0;
         let applied = self.machine.applied;
@@ -306,7 +313,7 @@ impl Server {
         let fail = |why| format!("n{id} installs the snapshot at index {index}, but {why}");
         let image = self.disk.image(meta).ok_or_else(|| fail("it is not on disk".to_owned()))?;
         if applied >= index {
-            return Err(fail(format!("its state machine is already at index {applied}")));
+            return Err(fail(format!("its state machine is already at index {applied}")).into());
         }
 
         self.machine = image.machine;

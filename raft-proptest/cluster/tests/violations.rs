@@ -20,8 +20,8 @@ fn cluster_with_leader() -> (Cluster, u64) {
 }
 
 #[track_caller]
-fn assert_violation<T: std::fmt::Debug>(result: Result<T, String>, expected: &str) {
-    let violation = result.unwrap_err();
+fn assert_violation<T: std::fmt::Debug>(result: Result<T, raft_cluster::Error>, expected: &str) {
+    let violation = result.unwrap_err().to_string();
     assert!(violation.contains(expected), "{violation}");
 }
 

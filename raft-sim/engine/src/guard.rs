@@ -166,7 +166,7 @@ pub fn judge(outcome: Box<RunOutcome>) -> Result<Box<RunOutcome>, Crash> {
 /// Returns the panic that ended a run, if any. Must be called on the same thread, immediately after
 /// [`guarded`].
 pub fn crash_of(outcome: &RunOutcome) -> Option<Crash> {
-    let Verdict::Panic { message, node, event, at } = &outcome.verdict else { return None };
+    let Verdict::Panic { message, node, event, at, .. } = &outcome.verdict else { return None };
     let Location { file, line } = take_location();
     Some(Crash { file, line, message: message.clone(), node: *node, event: *event, at_ns: *at })
 }

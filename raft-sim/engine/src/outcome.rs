@@ -29,6 +29,8 @@ pub enum Verdict {
     Panic {
         /// The panic message. It does not include the source location.
         message: String,
+        /// Whether a step has not returned, instead of panicking.
+        is_hang: bool,
         /// The node that was executing, or 0 for none.
         node: u64,
         /// The number of the event during which the panic occurred.

@@ -9,7 +9,7 @@ use raft_core::{LogIndex, LogPosition, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
 /// The part of Raft, or of the system around it, that a fact is about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Topic {
     Election,
@@ -93,6 +93,11 @@ impl Details {
         let words = start.filter(|word| !word.contains(|c: char| c.is_ascii_digit()));
         let cause = Cause::Quoted(words.take(QUOTED_WORDS).map(str::to_owned).collect());
         Self { text, subject: Box::default(), cause: Some(cause) }
+    }
+
+    /// Describes a violation whose cause has this `name`.
+    pub fn named(name: &'static str, text: impl Into<String>) -> Self {
+        Self { text: text.into(), subject: Box::default(), cause: Some(Cause::Named(name)) }
     }
 
     /// States the `cause`.

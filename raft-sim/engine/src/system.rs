@@ -300,20 +300,16 @@ impl System {
             Executor::Driver(driver) => driver.run(schedule, options),
         };
         let caught = catch_unwind(AssertUnwindSafe(run));
-        caught.unwrap_or_else(|payload| cut_short(&place(), panic_text(payload.as_ref())))
+        caught.unwrap_or_else(|payload| cut_short(&place(), panic_text(payload.as_ref()), false))
     }
 }
 
-/// The start of the message for a system that hangs. The duration without progress follows it.
-#[doc(hidden)]
-pub const HANGS: &str = "it does not come back from a step";
-
 /// Builds the outcome of a run that panicked or hung at `place`, with the trace up to that point.
 #[doc(hidden)]
-pub fn cut_short(place: &Place, message: String) -> RunOutcome {
+pub fn cut_short(place: &Place, message: String, is_hang: bool) -> RunOutcome {
     let (event, at, node) = place.get();
     RunOutcome {
-        verdict: Verdict::Panic { message, node, event, at },
+        verdict: Verdict::Panic { message, is_hang, node, event, at },
         digest: 0,
         // Count the unfinished event too, because the trace has a line for it.
         stats: RunStats { events: event + 1, virtual_ns: at, ..RunStats::empty() },

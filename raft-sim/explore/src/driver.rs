@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use raft_cluster::{Checks, Cluster, Disk, Server, hard_state};
+use raft_cluster::{Checks, Cluster, Disk, Error, Server, hard_state};
 use raft_core::{Configuration, Envelope, Input, LogIndex, NodeId, Options, Output, Role};
 use raft_sim_engine::guard;
 
@@ -101,19 +101,14 @@ pub(super) fn execute(
     let mut driver = Driver { cluster, id: server.id, effects: Effects::default() };
 
     let violation = match guard::catch(|| driver.handle(event, stalled)) {
-        Ok(result) => result.err().map(|text| violation_of(&text)),
+        Ok(result) => result.err().map(|Error { rule, message }| {
+            Violation::new(rule.unwrap_or("driver-contract"), message)
+        }),
         Err(panic) => Some(Violation::new(PANIC_RULE, format!("n{} {panic}", server.id))),
     };
 
     let sent = driver.cluster.net.take(|_| true);
     (driver.cluster.servers.remove(0), Effects { sent, violation, ..driver.effects })
-}
-
-/// Parses an error of `raft-cluster`, which starts with `inv:RULE: ` if it names a rule.
-fn violation_of(text: &str) -> Violation {
-    let named = text.strip_prefix("inv:").and_then(|rest| rest.split_once(": "));
-    let (rule, message) = named.unwrap_or(("driver-contract", text));
-    Violation::new(rule, message)
 }
 
 /// A cluster that contains only the server with the given id.
@@ -128,7 +123,7 @@ impl Driver {
         &mut self.cluster.servers[0]
     }
 
-    fn handle(&mut self, event: Event<&Envelope>, stalled: bool) -> Result<(), String> {
+    fn handle(&mut self, event: Event<&Envelope>, stalled: bool) -> Result<(), Error> {
         // The checks compare each state with the previous one, so they must see the first.
         self.cluster.check_nodes()?;
 
@@ -154,30 +149,30 @@ impl Driver {
         Ok(())
     }
 
-    fn tick_after(&mut self, nanos: u64) -> Result<(), String> {
+    fn tick_after(&mut self, nanos: u64) -> Result<(), Error> {
         self.server().clock.offset_ns += i128::from(nanos);
         self.step(Input::Tick)
     }
 
-    fn sync(&mut self) -> Result<(), String> {
+    fn sync(&mut self) -> Result<(), Error> {
         let Some(ack) = self.server().disk.complete(0)? else { return Ok(()) };
         self.cluster.report(self.id, Input::Persisted(ack))?;
         self.drain()
     }
 
-    fn step(&mut self, input: Input) -> Result<(), String> {
+    fn step(&mut self, input: Input) -> Result<(), Error> {
         let _may_be_rejected = self.cluster.step_only(self.id, input)?;
         self.drain()
     }
 
     /// Executes the node's outputs, and reports all completed work except writes.
-    fn drain(&mut self) -> Result<(), String> {
+    fn drain(&mut self) -> Result<(), Error> {
         let id = self.id;
         let mut reports = VecDeque::new();
         for _ in 0..WORK_MAX {
             match self.server().node.poll() {
                 Some(Output::Halted(reason)) => {
-                    return Err(format!("inv:halt: n{id} halted: {reason}"));
+                    return Err(Error::broken("halt", format!("n{id} halted: {reason}")));
                 }
                 Some(output) => reports.extend(self.cluster.execute(id, output)?),
                 None => {
@@ -188,10 +183,10 @@ impl Driver {
                 }
             }
         }
-        Err(format!("n{id} still emits outputs after {WORK_MAX} polls"))
+        Err(format!("n{id} still emits outputs after {WORK_MAX} polls").into())
     }
 
-    fn check(&mut self) -> Result<(), String> {
+    fn check(&mut self) -> Result<(), Error> {
         let Server { id, node, disk, fetches, .. } = self.server();
         fetches.clear();
         node.check().map_err(|why| format!("Node::check failed on n{id}: {why}"))?;

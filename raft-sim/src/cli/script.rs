@@ -240,7 +240,7 @@ impl Job<'_> {
         }
 
         let mut comparison =
-            Comparison::of_test_runner(file, self.bless, |error| !error.contains("inv:"))?;
+            Comparison::of_test_runner(file, self.bless, |failure| failure.error.rule.is_none())?;
         comparison.uncompared.push(why.to_owned());
         let extent = "ran on the test runner, which checks fewer rules and writes no trace";
         let mut report = self.report(&comparison, Vec::new(), extent)?;

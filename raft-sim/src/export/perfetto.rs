@@ -68,8 +68,11 @@ pub(super) fn events(schedule: &Schedule, lines: &[Line]) -> String {
         }
 
         for (node, now) in &step.changed {
-            let role =
-                if now.up { format!("{}, term {}", now.role, now.term) } else { "down".into() };
+            let role = if now.up {
+                format!("{}, term {}", now.role.noun(), now.term)
+            } else {
+                "down".into()
+            };
             match roles.get(node) {
                 Some((_, before)) if *before == role => continue,
                 Some((since, before)) => all.push(role_slice(*node, before, *since, line.t)),

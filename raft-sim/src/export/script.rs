@@ -21,7 +21,11 @@ use crate::{
     outcome::{Line, Verdict},
     process::{Process, core::Core},
     schedule::{ClientOp, Fault},
-    story::{self, cluster::Cluster, words},
+    story::{
+        self,
+        cluster::{Cluster, Role},
+        words,
+    },
     units::Ns,
     workload::kv::Call,
     world::script::{END, EVENT},
@@ -182,7 +186,7 @@ impl Script<'_> {
     fn event(&mut self, place: usize, line: &Line) {
         let n = line.n;
         let before = self.cluster.node(n);
-        let leaders = self.cluster.nodes.iter().filter(|(_, node)| node.role == "Leader");
+        let leaders = self.cluster.nodes.iter().filter(|(_, node)| node.role == Role::Leader);
         let leader = leaders.max_by_key(|(_, node)| node.term).map(|(node, _)| *node);
         self.cluster.take(place, line);
         let now = self.cluster.node(n);
@@ -223,7 +227,7 @@ impl Script<'_> {
             }
         }
 
-        if now.role == "Leader" && (before.role != "Leader" || now.term != before.term) {
+        if now.role == Role::Leader && (before.role != Role::Leader || now.term != before.term) {
             self.comment(&format!("n{n} becomes leader of term {}", now.term));
             self.command(line, format!("campaign n{n}"));
             self.block.push("stabilize".to_owned());

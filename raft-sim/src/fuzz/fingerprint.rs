@@ -79,6 +79,11 @@ pub fn of_violation(violation: &Violation, trace: &[Line]) -> Fingerprint {
     Fingerprint::of_cause(twin_rule.unwrap_or(rule), &words)
 }
 
+/// Computes the fingerprint of what the oracle has stated, whichever step has led to it.
+pub(super) fn of_symptom(violation: &Violation) -> Fingerprint {
+    Fingerprint::of_cause(violation.rule, &cause::stated(violation).words)
+}
+
 /// Returns the fingerprints that the first forbidden step before `violation` gets under each rule
 /// that such a step can break. Returns none if `trace` has no forbidden step.
 pub(super) fn of_same_step(violation: &Violation, trace: &[Line]) -> Vec<Fingerprint> {

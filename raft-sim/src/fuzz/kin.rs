@@ -194,25 +194,13 @@ impl Group<'_> {
     }
 }
 
-/// The number of leading words, ignoring numbers, by which failure messages are compared.
-const PREFIX_WORDS: usize = 5;
-/// Time units, which are ignored when failure messages are compared.
-const UNITS: [&str; 6] = ["ns", "µs", "ms", "s", "min", "h"];
-
-fn reason_prefix(finding: &Finding) -> (&'static str, Vec<&str>) {
-    let words = finding.reason.split_whitespace();
-    let words = words.filter(|word| !word.contains(|c: char| c.is_ascii_digit()));
-    let words = words.filter(|word| !UNITS.contains(word));
-    (finding.rule_id(), words.take(PREFIX_WORDS).collect())
-}
-
 /// Groups `findings`, which must be sorted by lowest seed.
 ///
 /// `probes` returns the results of [`related_fingerprints`] that were recorded for a finding.
 ///
 /// Two findings are grouped if a variation of one produced the other. Shrunk findings of the
-/// rules in `is_caused_by_step` are also grouped if their invariant and the start of their
-/// message match. A stall is never grouped with another kind of failure.
+/// rules in `is_caused_by_step` are also grouped if they have the same
+/// symptom. A stall is never grouped with another kind of failure.
 pub(super) fn groups<'a>(
     findings: &'a [Finding],
     probes: impl Fn(&Finding) -> &'a [Vec<Fingerprint>],
@@ -223,14 +211,14 @@ pub(super) fn groups<'a>(
             probes(a).iter().any(|related| related.contains(&b.fingerprint))
         };
         let linked = produces(a, b) || produces(b, a);
-        // If the fingerprint can come from a forbidden step, matching messages indicate one cause.
+        // If the fingerprint can come from a forbidden step, equal symptoms indicate one cause.
         // Otherwise, different fingerprints already mean different causes.
         let by_step = a.cause.group().is_some_and(fingerprint::is_caused_by_step);
         let both_probed = was_probed(a) && was_probed(b);
-        let same_words = by_step && both_probed && reason_prefix(a) == reason_prefix(b);
+        let look_alike = by_step && both_probed && a.symptom == b.symptom;
         // A stall must not stand for a violation of safety, even if they have one cause.
         let would_hide = b.is_stall() != a.is_stall();
-        !would_hide && (linked || same_words)
+        !would_hide && (linked || look_alike)
     };
 
     // Each finding starts in its own group. A merged group takes the index of its earliest finding.

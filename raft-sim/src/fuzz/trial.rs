@@ -78,6 +78,8 @@ pub struct Failure {
     pub node: Option<u64>,
     /// The fingerprint by which equivalent failures are recognized.
     pub fingerprint: Fingerprint,
+    /// The fingerprint of the rule and the defect, without the step that has led to them.
+    pub symptom: Fingerprint,
     /// The schedule that reproduces the failure. It lists all injected outcomes, unless a panic or
     /// hang prevented recording them.
     pub schedule: Schedule,
@@ -252,6 +254,7 @@ pub(crate) fn crashed(crash: &Crash, schedule: Schedule) -> Ended {
         at_ns: crash.at_ns,
         node: (crash.node > 0).then_some(crash.node),
         fingerprint: fingerprint::of_panic(crash),
+        symptom: fingerprint::of_panic(crash),
         cause: Cause::Panic(crash.clone()),
         schedule,
     }))
@@ -316,6 +319,7 @@ fn failure(violation: &Violation, fingerprint: Fingerprint, schedule: Schedule) 
         at_ns: violation.at,
         node: violation.node.map(|node| node.0),
         fingerprint,
+        symptom: fingerprint::of_symptom(violation),
         schedule,
     }
 }

@@ -114,7 +114,7 @@ impl Measurement {
                 RunStatus::Done(number, run) => (number, run),
                 RunStatus::Hung(number, crash) => {
                     let guard::Crash { message, node, event, at_ns: at, .. } = crash;
-                    let verdict = Verdict::Panic { message, node, event, at };
+                    let verdict = Verdict::Panic { message, is_hang: true, node, event, at };
                     (number, Run::without_samples(seed_of(number), verdict))
                 }
             };

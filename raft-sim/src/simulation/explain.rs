@@ -71,7 +71,7 @@ impl Finding {
             let mut line = shortened(step);
             if let Step::Restore { into_old } = step {
                 if is_on_disk {
-                    line = line.replace("its snapshot", "its export, in a new database");
+                    line += " (an export, in a new database)";
                 }
                 if self.experiment == Experiment::Upgraded && !into_old {
                     line += ", with the new code";

@@ -26,7 +26,6 @@ use crate::{
     oracle::Violation,
     outcome::{RunOptions, RunOutcome, Verdict},
     schedule::Schedule,
-    system::HANGS,
     trace::document::read_schedule,
 };
 
@@ -112,9 +111,9 @@ impl Runner {
             }
             Err(hang) => {
                 let node = hang.crash.node;
-                let how_long = hang.crash.message.replace(HANGS, "");
+                let how = &hang.crash.message;
                 (
-                    Err(format!("n{node} hangs{how_long}. Look for an endless loop or a lock.")),
+                    Err(format!("n{node} hangs: {how}. Look for an endless loop or a lock.")),
                     None,
                     Vec::new(),
                 )

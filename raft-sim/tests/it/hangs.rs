@@ -192,7 +192,7 @@ fn a_hang_at_the_time_limit_is_reported_and_explained() {
     let dir = tempfile::tempdir().unwrap();
     let (result, output) = campaign(SIGNALS_HANG, 7, 1, dir.path());
     assert!(output.contains("FOUND hang") && output.contains("rs1:smoke:00000007"), "{output}");
-    assert!(output.contains("does not come back from a step"), "{output}");
+    assert!(output.contains("a step has not returned"), "{output}");
     assert_eq!((result.exit().code(), result.stopped), (1, Some(Stop::Time)));
 
     let finding = &result.findings.list()[0];

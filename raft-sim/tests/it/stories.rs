@@ -100,6 +100,7 @@ fn a_reply_that_waited_for_the_disk_is_shown_with_its_request() {
     let reason = "n3 acknowledges up to 1 to n2".to_owned();
     let failure = Failure {
         rule: Some(Rule::PersistBeforeSend),
+        is_hang: false,
         defect: None,
         cause: None,
         event: 2,

@@ -395,15 +395,6 @@ fn describe_event(field: &str, value: Value) -> String {
 }
 
 #[test]
-fn a_command_is_shown_in_words_rather_than_as_json() {
-    let command = r#"{"Lock":{"TryAcquire":[98]}}"#;
-    let fact = json!({"output": {"n": 1, "output": {"executed": {"op": 4, "command": command, "index": 9}}}});
-    let shown = describe_event("evidence", fact.to_string().into());
-    let expected = "n1 executes operation 4, lock (try acquire [98]), at index 9";
-    assert!(shown.contains(expected), "{shown}");
-}
-
-#[test]
 fn an_absurd_log_index_in_a_trace_does_not_exhaust_memory() {
     let shown = describe_event("view", json!({"role": "Follower", "last": "1/4000000000000000"}));
     assert!(shown.contains("handles an expired timer"), "{shown}");

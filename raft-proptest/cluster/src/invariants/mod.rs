@@ -1,11 +1,11 @@
 //! The invariants that a test cluster checks.
 //!
-//! This file has the checks of a single node, which hold even if its peers lie. A message that
-//! starts with `inv:` names a rule of docs/reference/rules.md.
+//! This file has the checks of a single node, which hold even if its peers lie.
 
 mod requests;
 mod safety;
 
+use crate::Error;
 use raft_core::{
     Changed, Instant, LogIndex, LogPosition, Node, NodeId, Output, Rejected, Role, Status, Term,
 };
@@ -48,7 +48,7 @@ impl NodeState {
     }
 
     /// Checks that the node can go from this state to `next` within one boot.
-    pub(crate) fn check_successor(&self, next: &Self) -> Result<(), String> {
+    pub(crate) fn check_successor(&self, next: &Self) -> Result<(), Error> {
         let id = self.id;
         if self.boot != next.boot {
             return Ok(());
@@ -60,14 +60,20 @@ impl NodeState {
             ("applied index", self.applied.0, next.applied.0),
         ] {
             if new < old {
-                return Err(format!("inv:monotone: the {name} of n{id} fell from {old} to {new}"));
+                return Err(Error::broken(
+                    "monotone",
+                    format!("the {name} of n{id} fell from {old} to {new}"),
+                ));
             }
         }
 
         if self.term == next.term && self.vote.is_some() && self.vote != next.vote {
-            return Err(format!(
-                "inv:one-vote-per-term: n{id} changed its vote in term {} from {:?} to {:?}",
-                self.term, self.vote, next.vote
+            return Err(Error::broken(
+                "one-vote-per-term",
+                format!(
+                    "n{id} changed its vote in term {} from {:?} to {:?}",
+                    self.term, self.vote, next.vote
+                ),
             ));
         }
         Ok(())
@@ -75,7 +81,7 @@ impl NodeState {
 
     /// Checks that `reported` covers the differences between this state and `next`, except a cleared
     /// vote, because a driver may look only at the parts that an accepted step reports as changed.
-    pub(crate) fn check_reported(&self, next: &Self, reported: Changed) -> Result<(), String> {
+    pub(crate) fn check_reported(&self, next: &Self, reported: Changed) -> Result<(), Error> {
         let parts = [
             (self.term != next.term, Changed::TERM),
             (self.vote != next.vote && next.vote.is_some(), Changed::VOTE),
@@ -91,7 +97,8 @@ impl NodeState {
                 "n{} changed from {self:?} to {next:?}, but Accepted::changed is {reported:?} and \
                  lacks {missing:?}",
                 self.id
-            )),
+            )
+            .into()),
             _ => Ok(()),
         }
     }
@@ -102,18 +109,19 @@ impl NodeState {
 /// # Errors
 /// Fails if the term, commit index or applied index has decreased, or if the vote has changed within
 /// its term.
-pub fn check_successor(before: &Node, after: &Node) -> Result<(), String> {
+pub fn check_successor(before: &Node, after: &Node) -> Result<(), Error> {
     NodeState::of_node(before).check_successor(&NodeState::of_node(after))
 }
 
 /// Runs the node's own consistency check.
-pub(crate) fn consistent(node: &Node) -> Result<(), String> {
-    node.check()
-        .map_err(|violation| format!("Node::check failed: {violation}; status: {}", node.status()))
+pub(crate) fn consistent(node: &Node) -> Result<(), Error> {
+    node.check().map_err(|violation| {
+        format!("Node::check failed: {violation}; status: {}", node.status()).into()
+    })
 }
 
 /// Checks that a rejected input changed nothing in the node except counters, its time and its lease.
-pub(crate) fn unchanged(before: &Node, after: &Node, now: Instant) -> Result<(), String> {
+pub(crate) fn unchanged(before: &Node, after: &Node, now: Instant) -> Result<(), Error> {
     let old = before.status();
     let mut new = after.status();
 
@@ -139,28 +147,34 @@ pub(crate) fn unchanged(before: &Node, after: &Node, now: Instant) -> Result<(),
     } else {
         return Ok(());
     };
-    Err(format!("inv:nothing-lost: {} rejected an input, but {changed}", after.id()))
+    Err(Error::broken("nothing-lost", format!("{} rejected an input, but {changed}", after.id())))
 }
 
 /// Checks that a node may emit `output` now.
-pub(crate) fn allowed_output(server: &Server, output: &Output) -> Result<(), String> {
+pub(crate) fn allowed_output(server: &Server, output: &Output) -> Result<(), Error> {
     let Server { id, node, disk, .. } = server;
     let halted = server.halted.is_some() && node.halted().is_some();
 
     match output {
         // A halted node still explains why it rejects an input.
         Output::Note(_) => Ok(()),
-        _ if halted => Err(format!("inv:nothing-lost: n{id} emitted {output:?} after it halted")),
-        Output::Send(envelope) if envelope.term > disk.hard.term => Err(format!(
-            "inv:persist-before-send: n{id} sent a message in term {}, but its durable term is {}",
-            envelope.term, disk.hard.term
+        _ if halted => {
+            Err(Error::broken("nothing-lost", format!("n{id} emitted {output:?} after it halted")))
+        }
+        Output::Send(envelope) if envelope.term > disk.hard.term => Err(Error::broken(
+            "persist-before-send",
+            format!(
+                "n{id} sent a message in term {}, but its durable term is {}",
+                envelope.term, disk.hard.term
+            ),
         )),
         Output::Send(envelope) if envelope.term != node.term() && !server.late_polls => {
             Err(format!(
                 "n{id} sent a message in term {}, but is in term {}",
                 envelope.term,
                 node.term()
-            ))
+            )
+            .into())
         }
         _ => Ok(()),
     }

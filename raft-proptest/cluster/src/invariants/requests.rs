@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::Error;
 use raft_core::{Issued, LogIndex, Node, OperationTicket, Output, ReadTicket, Ticket};
 
 /// The pending requests of one boot of a node.
@@ -32,7 +33,7 @@ impl Requests {
     ///
     /// # Errors
     /// Fails if the handle in `issued` is already pending.
-    pub fn issue(&mut self, id: u64, issued: Issued, floor: LogIndex) -> Result<(), String> {
+    pub fn issue(&mut self, id: u64, issued: Issued, floor: LogIndex) -> Result<(), Error> {
         let is_new = match issued {
             Issued::Nothing | Issued::Unchanged(_) => true,
             Issued::Proposal(ticket) | Issued::Deferred(ticket) => self.proposals.insert(ticket),
@@ -41,7 +42,7 @@ impl Requests {
         };
 
         if !is_new {
-            return Err(format!("inv:nothing-lost: n{id} issued {issued:?} twice"));
+            return Err(Error::broken("nothing-lost", format!("n{id} issued {issued:?} twice")));
         }
         Ok(())
     }
@@ -51,7 +52,7 @@ impl Requests {
     /// # Errors
     /// Fails if such a request is not pending, if a read is served below its floor, or if the node
     /// halts with pending requests.
-    pub fn end(&mut self, id: u64, output: &Output) -> Result<(), String> {
+    pub fn end(&mut self, id: u64, output: &Output) -> Result<(), Error> {
         match output {
             Output::Apply(apply) => match apply.first_ticket {
                 Some(first) => self.end_proposals(id, first, apply.entries.len()),
@@ -63,9 +64,12 @@ impl Requests {
                 self.issue(id, Issued::Proposal(*ticket), LogIndex::ZERO)
             }
             Output::ReadReady { ticket, index, .. } => match self.reads.remove(ticket) {
-                Some(floor) if *index < floor => Err(format!(
-                    "inv:read-freshness: n{id} served read {ticket} at index {index}; expected at \
+                Some(floor) if *index < floor => Err(Error::broken(
+                    "read-freshness",
+                    format!(
+                        "n{id} served read {ticket} at index {index}; expected at \
                      least index {floor}, which was committed or requested before the read began"
+                    ),
                 )),
                 Some(_) => Ok(()),
                 None => Err(not_pending(id, ticket)),
@@ -83,7 +87,7 @@ impl Requests {
         }
     }
 
-    fn end_proposals(&mut self, id: u64, first: Ticket, count: u64) -> Result<(), String> {
+    fn end_proposals(&mut self, id: u64, first: Ticket, count: u64) -> Result<(), Error> {
         for ticket in (first.0..first.0.saturating_add(count)).map(Ticket) {
             if !self.proposals.remove(&ticket) {
                 return Err(not_pending(id, &ticket));
@@ -92,20 +96,23 @@ impl Requests {
         Ok(())
     }
 
-    pub(crate) fn check_none_pending(&self, id: u64) -> Result<(), String> {
+    pub(crate) fn check_none_pending(&self, id: u64) -> Result<(), Error> {
         let Self { proposals, reads, operations, .. } = self;
         if proposals.is_empty() && reads.is_empty() && operations.is_empty() {
             return Ok(());
         }
 
-        Err(format!(
-            "inv:nothing-lost: n{id} never ended proposals {proposals:?}, reads {:?} and operations \
+        Err(Error::broken(
+            "nothing-lost",
+            format!(
+                "n{id} never ended proposals {proposals:?}, reads {:?} and operations \
              {operations:?}",
-            reads.keys()
+                reads.keys()
+            ),
         ))
     }
 }
 
-fn not_pending(id: u64, ticket: &dyn std::fmt::Display) -> String {
-    format!("inv:nothing-lost: n{id} ended ticket {ticket}, which was not pending")
+fn not_pending(id: u64, ticket: &dyn std::fmt::Display) -> Error {
+    Error::broken("nothing-lost", format!("n{id} ended ticket {ticket}, which was not pending"))
 }

@@ -11,6 +11,7 @@ use raft_core::{
 };
 
 use super::NodeState;
+use crate::Error;
 use crate::server::Server;
 
 /// A committed entry.
@@ -44,11 +45,9 @@ pub(crate) struct Safety {
 
 impl Safety {
     /// Turns a violation of an ignored invariant into success.
-    pub(crate) fn filter(&self, verdict: Result<(), String>) -> Result<(), String> {
+    pub(crate) fn filter(&self, verdict: Result<(), String>) -> Result<(), Error> {
         match verdict {
-            Err(violation) if self.ignored.iter().any(|id| violation.starts_with(id.as_str())) => {
-                Ok(())
-            }
+            Err(Error { rule: Some(rule), .. }) if self.ignored.contains(rule) => Ok(()),
             other => other,
         }
     }
@@ -69,7 +68,7 @@ impl Safety {
     }
 
     /// Compares the current state of a node with the record, and adds it to the record.
-    pub(crate) fn observe(&mut self, server: &Server) -> Result<(), String> {
+    pub(crate) fn observe(&mut self, server: &Server) -> Result<(), Error> {
         let state = NodeState::of(server);
         if let Some(previous) = self.states.insert(server.id, state) {
             previous.check_successor(&state)?;
@@ -81,15 +80,18 @@ impl Safety {
         self.observe_commits(server.id, &server.node)
     }
 
-    fn observe_leader(&mut self, state: &NodeState, node: &Node) -> Result<(), String> {
+    fn observe_leader(&mut self, state: &NodeState, node: &Node) -> Result<(), Error> {
         let NodeState { id, boot, term, .. } = *state;
         let leader = Leader { id, boot };
         match self.leaders.insert(term, leader) {
             Some(known) if known == leader => return Ok(()),
             Some(Leader { id: other, .. }) => {
-                return Err(format!(
-                    "inv:election-safety: n{id} became leader of term {term}, which n{other} had \
+                return Err(Error::broken(
+                    "election-safety",
+                    format!(
+                        "n{id} became leader of term {term}, which n{other} had \
                      already led"
+                    ),
                 ));
             }
             None => {}
@@ -103,23 +105,29 @@ impl Safety {
         });
         let Some((index, commit)) = missing else { return Ok(()) };
 
-        Err(format!(
-            "inv:leader-completeness: n{id} leads term {term} but lacks the committed entry \
+        Err(Error::broken(
+            "leader-completeness",
+            format!(
+                "n{id} leads term {term} but lacks the committed entry \
              {}/{index}",
-            commit.term
+                commit.term
+            ),
         ))
     }
 
-    fn observe_commits(&mut self, id: u64, node: &Node) -> Result<(), String> {
+    fn observe_commits(&mut self, id: u64, node: &Node) -> Result<(), Error> {
         for index in (1..=node.commit().min(node.last().index).0).rev().map(LogIndex) {
             // Compacted entries were compared while they were still in the log.
             let Some(term) = node.term_at(index) else { break };
             let commit = Commit { term, seen_in: node.term() };
             let known = self.committed.entry(index).or_insert(commit).term;
             if known != term {
-                return Err(format!(
-                    "inv:committed-immutable: n{id} committed entry {term}/{index}, but \
+                return Err(Error::broken(
+                    "committed-immutable",
+                    format!(
+                        "n{id} committed entry {term}/{index}, but \
                      {known}/{index} was committed before"
+                    ),
                 ));
             }
         }
@@ -131,7 +139,7 @@ impl Safety {
         &mut self,
         server: &mut Server,
         output: &Output,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         server.requests.end(server.id, output)?;
 
         match output {
@@ -151,14 +159,17 @@ impl Safety {
         }
     }
 
-    fn check_apply(&mut self, server: &mut Server, apply: &Apply) -> Result<(), String> {
+    fn check_apply(&mut self, server: &mut Server, apply: &Apply) -> Result<(), Error> {
         let id = server.id;
         let mut last = server.requests.emitted;
         for at in apply.entries.iter() {
             let position = at.position;
             let index = position.index;
             let fail = |why: String| {
-                Err(format!("inv:apply-once-in-order: n{id} applies entry {position}, but {why}"))
+                Err(Error::broken(
+                    "apply-once-in-order",
+                    format!("n{id} applies entry {position}, but {why}"),
+                ))
             };
 
             if index != last.next() {
@@ -184,7 +195,7 @@ impl Safety {
     }
 
     /// Checks that timestamps never decrease along the log. A timestamp of 0 means none.
-    fn check_timestamp(&self, id: u64, position: LogPosition, stamp: u64) -> Result<(), String> {
+    fn check_timestamp(&self, id: u64, position: LogPosition, stamp: u64) -> Result<(), Error> {
         if stamp == 0 {
             return Ok(());
         }
@@ -192,9 +203,12 @@ impl Safety {
         let preceding = self.applied.range(..position.index).rev();
         let previous = preceding.map(|(_, (_, entry))| entry.stamp).find(|stamp| *stamp > 0);
         match previous {
-            Some(earlier) if earlier > stamp => Err(format!(
-                "inv:monotone: n{id} applies entry {position} with timestamp {stamp}, but an \
+            Some(earlier) if earlier > stamp => Err(Error::broken(
+                "monotone",
+                format!(
+                    "n{id} applies entry {position} with timestamp {stamp}, but an \
                  earlier entry has timestamp {earlier}"
+                ),
             )),
             _ => Ok(()),
         }
@@ -205,7 +219,7 @@ impl Safety {
         server: &Server,
         meta: &SnapshotMeta,
         follows_applies: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let LogPosition { term, index } = meta.position;
         let why = match self.committed.get(&index) {
             _ if !follows_applies => format!("it has applied index {}", server.requests.emitted),
@@ -214,19 +228,25 @@ impl Safety {
         };
 
         let id = server.id;
-        Err(format!("inv:snapshot-agrees: n{id} has a snapshot at {term}/{index}, but {why}"))
+        Err(Error::broken(
+            "snapshot-agrees",
+            format!("n{id} has a snapshot at {term}/{index}, but {why}"),
+        ))
     }
 
     /// Checks that no disk has changed its vote, and that all logs satisfy Log Matching.
-    pub(crate) fn compare_servers(&mut self, servers: &[Server]) -> Result<(), String> {
+    pub(crate) fn compare_servers(&mut self, servers: &[Server]) -> Result<(), Error> {
         for Server { id, disk, .. } in servers {
             if let Some(vote) = disk.hard.vote {
                 let term = disk.hard.term;
                 let known = *self.durable_votes.entry((*id, term)).or_insert(vote);
                 if known != vote {
-                    return Err(format!(
-                        "inv:one-vote-per-term: the disk of n{id} has a vote for {vote} in term \
+                    return Err(Error::broken(
+                        "one-vote-per-term",
+                        format!(
+                            "the disk of n{id} has a vote for {vote} in term \
                          {term}, but had a vote for {known} before"
+                        ),
                     ));
                 }
             }
@@ -237,7 +257,7 @@ impl Safety {
 }
 
 /// Compares every pair of logs, both on disk and in the running nodes.
-fn check_log_matching(servers: &[Server]) -> Result<(), String> {
+fn check_log_matching(servers: &[Server]) -> Result<(), Error> {
     let mut logs = Vec::new();
     for Server { id, node, disk, up, .. } in servers {
         let on_disk = |index| disk.entry(index).map(|(position, _)| position.term);
@@ -251,9 +271,12 @@ fn check_log_matching(servers: &[Server]) -> Result<(), String> {
         for (right_name, right) in logs.iter().skip(at + 1) {
             let newest_first = left.iter().zip(right).rev().filter_map(|(a, b)| a.zip(*b));
             if newest_first.skip_while(|(a, b)| a != b).any(|(a, b)| a != b) {
-                return Err(format!(
-                    "inv:log-matching: two logs share an entry but differ before it: {left_name} \
+                return Err(Error::broken(
+                    "log-matching",
+                    format!(
+                        "two logs share an entry but differ before it: {left_name} \
                      has the terms {left:?} and {right_name} has {right:?}"
+                    ),
                 ));
             }
         }
@@ -262,7 +285,7 @@ fn check_log_matching(servers: &[Server]) -> Result<(), String> {
 }
 
 /// Checks that a majority of the leader's voters have its newest committed entry on disk.
-pub(crate) fn check_commit_is_durable(leader: &Node, servers: &[Server]) -> Result<(), String> {
+pub(crate) fn check_commit_is_durable(leader: &Node, servers: &[Server]) -> Result<(), Error> {
     let commit = leader.commit();
     let holds = |Server { disk, .. }: &Server| {
         let term = disk.entry(commit).map(|(position, _)| position.term);
@@ -274,11 +297,14 @@ pub(crate) fn check_commit_is_durable(leader: &Node, servers: &[Server]) -> Resu
         let is_voter = |server: &Server| voters.contains(&NodeId(server.id));
         let count = servers.iter().filter(|server| is_voter(server) && holds(server)).count();
         if !voters.is_empty() && count * 2 <= voters.len() {
-            return Err(format!(
-                "inv:committed-durable: {} committed index {commit}, which only {count} of {} \
+            return Err(Error::broken(
+                "committed-durable",
+                format!(
+                    "{} committed index {commit}, which only {count} of {} \
                  voters have on disk; expected a majority",
-                leader.id(),
-                voters.len()
+                    leader.id(),
+                    voters.len()
+                ),
             ));
         }
     }
@@ -286,7 +312,7 @@ pub(crate) fn check_commit_is_durable(leader: &Node, servers: &[Server]) -> Resu
 }
 
 /// Checks that everything which `envelope` claims about its sender's disk is durable.
-fn check_backed_by_disk(server: &Server, envelope: &Envelope) -> Result<(), String> {
+fn check_backed_by_disk(server: &Server, envelope: &Envelope) -> Result<(), Error> {
     let hard = &server.disk.hard;
     let last = server.disk.last();
     if server.late_polls && hard.term > envelope.term {
@@ -305,10 +331,13 @@ fn check_backed_by_disk(server: &Server, envelope: &Envelope) -> Result<(), Stri
         return Ok(());
     }
 
-    Err(format!(
-        "inv:persist-before-send: n{} sent {envelope:?}, but its disk has only term {}, vote {:?} \
+    Err(Error::broken(
+        "persist-before-send",
+        format!(
+            "n{} sent {envelope:?}, but its disk has only term {}, vote {:?} \
          and last entry {last}",
-        server.id, hard.term, hard.vote
+            server.id, hard.term, hard.vote
+        ),
     ))
 }
 

@@ -6,6 +6,7 @@
 use std::fmt;
 
 use super::parse::Script;
+use crate::Error;
 
 /// The maximum number of preceding output lines that are shown when a command fails.
 const SHOWN_MAX: usize = 6;
@@ -33,10 +34,13 @@ pub(super) struct Transcript {
 
 /// The command that ended a run early.
 #[derive(Debug)]
-pub(super) struct CommandFailure {
-    pub(super) line: usize,
-    pub(super) command: String,
-    pub(super) error: String,
+pub struct CommandFailure {
+    /// The 1-based line number of the command.
+    pub line: usize,
+    /// The command as it was written.
+    pub command: String,
+    /// The reason.
+    pub error: Error,
 }
 
 impl fmt::Display for CommandFailure {
@@ -176,7 +180,7 @@ mod tests {
         printed.failure = Some(CommandFailure {
             line: 2,
             command: "a".to_owned(),
-            error: "inv:monotone: it fell".to_owned(),
+            error: Error::broken("monotone", "it fell".to_owned()),
         });
         let Verdict::Failed(text) = compare("a/n", &script(), &printed, true) else {
             panic!("a failed command must not be accepted")

@@ -44,7 +44,7 @@ mod step;
 mod verb;
 mod words;
 
-pub use expect::Verdict;
+pub use expect::{CommandFailure, Verdict};
 #[doc(hidden)]
 pub use parse::duration;
 pub use pattern::Pattern;

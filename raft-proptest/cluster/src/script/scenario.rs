@@ -52,10 +52,10 @@ impl Command {
     /// Returns the error message `why`, preceded by the command's line number and text.
     #[must_use]
     pub fn blame(&self, why: &str) -> String {
-        self.failure(why.to_owned()).to_string()
+        self.failure(why.to_owned().into()).to_string()
     }
 
-    pub(super) fn failure(&self, error: String) -> CommandFailure {
+    pub(super) fn failure(&self, error: crate::Error) -> CommandFailure {
         CommandFailure { line: self.line, command: self.text.clone(), error }
     }
 
@@ -143,10 +143,10 @@ impl Scenario {
     ///
     /// # Errors
     /// Fails if a command fails or an invariant is violated.
-    pub fn output_of_core(&self) -> Result<Vec<Vec<String>>, String> {
+    pub fn output_of_core(&self) -> Result<Vec<Vec<String>>, CommandFailure> {
         let transcript = runner::play(&self.commands);
         match transcript.failure {
-            Some(failure) => Err(failure.to_string()),
+            Some(failure) => Err(failure),
             None => Ok(transcript.outputs),
         }
     }
@@ -170,8 +170,12 @@ pub(super) fn read_commands(script: &Script) -> Result<Vec<Command>, CommandFail
                 above.flat_map(|(_, comment)| comment.split_whitespace()).collect();
 
             let optional = verb::after_try(text);
-            let (step, needs) = verb::read(optional.unwrap_or(text), &servers)
-                .map_err(|error| CommandFailure { line: *line, command: text.clone(), error })?;
+            let (step, needs) =
+                verb::read(optional.unwrap_or(text), &servers).map_err(|error| CommandFailure {
+                    line: *line,
+                    command: text.clone(),
+                    error: error.into(),
+                })?;
             let mut command = Command {
                 line: *line,
                 text: text.clone(),

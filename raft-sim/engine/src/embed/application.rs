@@ -4,7 +4,7 @@
 //! The clients of such a driver retry, so only its state machine knows which commands of the log run.
 //! In return, the driver injects the faults that a [`Host`] cannot, and may have witnesses.
 
-use core::{fmt::Debug, future::poll_fn};
+use core::{fmt::Display, future::poll_fn};
 
 use bytes::Bytes;
 use raft_core::LogIndex;
@@ -45,7 +45,7 @@ pub(crate) enum Report {
     Checked(Rule, Check),
     Met(Point),
     /// An event of the sessions, which a trace quotes. It is only worded if the run records one.
-    Note(Box<dyn Debug + Send>),
+    Note(Box<dyn Display + Send>),
 }
 
 impl Host {

@@ -7,7 +7,7 @@ use raft_core::{
 
 #[cfg(any(feature = "layer", feature = "runtime"))]
 use super::records::record;
-use super::{Evidence, Message, Topic, nodes, plain};
+use super::{Evidence, Message, Topic, nodes};
 use crate::{
     process::{Claim, Entry, MessageKind, MessageLabel},
     units::time,
@@ -25,7 +25,15 @@ pub(crate) fn of_label(label: &MessageLabel) -> Message {
 
     message.text = match (label.kind, label.claim) {
         (MessageKind::PRE_VOTE, _) => "a pre-vote request".to_owned(),
-        (MessageKind::PRE_VOTE_REPLY, _) => "a pre-vote response".to_owned(),
+        (MessageKind::PRE_VOTE_REPLY, _) => {
+            message.accepts = label.grants_pre_vote;
+            match label.grants_pre_vote {
+                Some(true) => "a pre-vote",
+                Some(false) => "a rejection of the pre-vote request",
+                None => "a pre-vote response",
+            }
+            .to_owned()
+        }
         (MessageKind::REQUEST_VOTE, Claim::Candidacy(end)) => {
             message.log_end = Some((end.term.0, end.index.0));
             let transfer =
@@ -56,30 +64,14 @@ pub(crate) fn of_label(label: &MessageLabel) -> Message {
     message
 }
 
-/// Describes a message of a system other than `raft-core`. A label lacks the result of a pre-vote, so
-/// that is taken from a field `granted` of the `contents`, if there is one.
-pub(crate) fn of_foreign(label: &MessageLabel, contents: &impl core::fmt::Debug) -> Message {
+/// Describes a message of a system other than `raft-core`.
+pub(crate) fn of_foreign(label: &MessageLabel) -> Message {
     let mut message = of_label(label);
-
-    if label.kind == MessageKind::PRE_VOTE_REPLY {
-        let printed = format!("{contents:?}");
-        message.accepts = [true, false]
-            .into_iter()
-            .find(|granted| printed.contains(&format!("granted: {granted}")));
-        if let Some(is_granted) = message.accepts {
-            message.text = pre_vote_reply(is_granted);
-        }
-    }
-
     let is_rejection = label.kind == MessageKind::APPEND_REPLY && message.accepts.is_none();
     if is_rejection && label.last.0 > 0 {
         message.text.push_str(&format!(" (it names index {})", label.last));
     }
     message
-}
-
-fn pre_vote_reply(is_granted: bool) -> String {
-    if is_granted { "a pre-vote" } else { "a rejection of the pre-vote request" }.to_owned()
 }
 
 /// Describes a message of `raft-core` in full.
@@ -89,10 +81,6 @@ pub(crate) fn of_envelope(envelope: &Envelope) -> Message {
 
     message.text = match &envelope.message {
         Core::PreVote(request) => format!("{text} ({})", log_end(request.last)),
-        Core::PreVoteReply(reply) => {
-            message.accepts = Some(reply.granted);
-            pre_vote_reply(reply.granted)
-        }
         Core::AppendEntries(append) => {
             message.round = Some(append.round);
             format!("{text} (after {}, commit index {})", entry(append.previous), append.commit)
@@ -118,7 +106,7 @@ pub(crate) fn of_envelope(envelope: &Envelope) -> Message {
         }
         Core::TimeoutNow(request) => format!("{text} (the leader's {})", log_end(request.last)),
         Core::TransferRefused(refusal) => {
-            format!("a rejection of the leadership transfer ({})", plain::words(&refusal.reason))
+            format!("a rejection of the leadership transfer ({})", refusal.reason)
         }
         Core::ReadIndexReply(reply) => match reply.index {
             Some(index) => format!("the read index {index}"),
@@ -148,7 +136,7 @@ pub(crate) fn of_chunk(chunk: &ChunkMessage) -> Message {
         ChunkMessage::Cancel { .. } => "a cancellation".to_owned(),
         ChunkMessage::Want { offset, .. } => format!("a request for offset {offset}"),
         ChunkMessage::Done { .. } => "a confirmation of all bytes".to_owned(),
-        ChunkMessage::Refuse { why, .. } => format!("a rejection ({})", plain::words(why)),
+        ChunkMessage::Refuse { why, .. } => format!("a rejection ({why})"),
         _ => "a message".to_owned(),
     };
 

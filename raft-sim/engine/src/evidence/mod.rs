@@ -9,13 +9,11 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `field`, `status` | the parts of a node's state |
-//! | `internals` | the private fields of a node |
 //! | `messages`, `records` | messages and log entries |
 //! | `steps` | the other inputs and outputs of a node |
 //! | `obstacle` | the lasting effects of faults |
 
 mod field;
-pub mod internals;
 pub(crate) mod messages;
 mod obstacle;
 #[cfg(any(feature = "layer", feature = "runtime"))]
@@ -24,7 +22,6 @@ pub(crate) mod status;
 pub mod steps;
 
 use core::cmp::Ordering;
-use std::collections::BTreeMap;
 
 use raft_json::{Map, Value};
 use serde::{Deserialize, Serialize};
@@ -140,8 +137,6 @@ pub enum Evidence {
     Superseded { n: u64, op: u64 },
     /// The client operation `op` is a read that asks for this consistency `level`.
     ReadLevel { op: u64, level: String },
-    /// The private fields of the node at the end of a failed run.
-    Internals { n: u64, fields: BTreeMap<String, String> },
     /// The node accepts or completes the operator's request with the number `ticket`.
     Ticket { n: u64, ticket: u64, is_pending: bool },
     /// A replica of a named group takes a step. A group that is deleted and created again gets
@@ -232,10 +227,14 @@ pub enum OperationStep {
 #[serde(rename_all = "kebab-case")]
 pub enum Prompt {
     Start,
-    /// Bytes have arrived.
-    Message,
-    /// A connection has been opened or closed.
-    Connection,
+    /// Bytes have arrived, from this server unless they are from another process.
+    Message {
+        from: Option<u64>,
+    },
+    /// A connection has been opened.
+    Connected,
+    /// A connection has been closed, or could not be opened.
+    Disconnected,
     /// Work on a disk or a state machine has finished.
     Work,
     /// A timer has expired, or a handle has made a call.

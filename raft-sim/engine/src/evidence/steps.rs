@@ -4,9 +4,9 @@
 //! report the inputs and outputs of `raft-core` itself. A `String` holds a value of the system under
 //! test, such as an error, which explanations only quote.
 
-use raft_core::SnapshotMeta;
 #[cfg(feature = "tape")]
-use raft_core::{Input as CoreInput, Output};
+use raft_core::{Input as CoreInput, Outcome, Output};
+use raft_core::{Note, SnapshotMeta};
 use serde::{Deserialize, Serialize};
 
 use super::{Evidence, Topic, messages, plain};
@@ -137,6 +137,8 @@ pub enum NodeOutput {
         why: String,
     },
     Rebuild,
+    /// A `raft-core` node states a decision and its reason.
+    Note(Note),
     /// The state machine executes the client operation `op`.
     Executed {
         op: u64,
@@ -301,10 +303,15 @@ pub(crate) fn of_output(n: u64, output: &Output) -> Option<Evidence> {
             NodeOutput::ReadReleased { index: index.0, staleness: *staleness_ns }
         }
         Output::ReadFailed { reason, .. } => {
-            NodeOutput::ReadFailed { why: Some(plain::words(reason)) }
+            NodeOutput::ReadFailed { why: Some(reason.to_string()) }
         }
         Output::Outcome { count, outcome, .. } => {
-            NodeOutput::ProposalsEnded { count: *count, outcome: plain::words(outcome) }
+            let outcome = match outcome {
+                Outcome::Unknown(why) => format!("outcome unknown, {why}"),
+                Outcome::Refused(why) => format!("rejected, {why}"),
+                other => plain::words(other),
+            };
+            NodeOutput::ProposalsEnded { count: *count, outcome }
         }
         Output::ReadEntries(read) => NodeOutput::DiskRead {
             first: read.first.0,
@@ -322,8 +329,9 @@ pub(crate) fn of_output(n: u64, output: &Output) -> Option<Evidence> {
         Output::CompactTo(index) => NodeOutput::Compact { index: index.0 },
         Output::OperationEnded { result: Ok(_), .. } => NodeOutput::RequestDone,
         Output::OperationEnded { result: Err(why), .. } => {
-            NodeOutput::RequestFailed { why: Some(plain::words(why)) }
+            NodeOutput::RequestFailed { why: Some(why.to_string()) }
         }
+        Output::Note(note) => NodeOutput::Note(**note),
         Output::Halted(why) => NodeOutput::Halted { why: why.to_string() },
         _ => return None,
     };

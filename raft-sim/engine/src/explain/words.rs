@@ -6,7 +6,7 @@ use raft_json::Value;
 
 pub use crate::units::{instant, time};
 use crate::{
-    evidence::{Obstacle, plain},
+    evidence::Obstacle,
     schedule::{
         Fault, Incident,
         plan::AxisId,
@@ -32,37 +32,10 @@ pub fn printable(text: &str) -> String {
     shown
 }
 
-/// Formats an oracle's failure message for display. Values are put into words, and each clause that
-/// starts with a node gets a line of its own.
-#[must_use]
-pub fn evidence(reason: &str) -> String {
-    let mut shown = String::new();
-    for clause in plain::text(reason).split("; ") {
-        let starts_with_node = matches!(clause.as_bytes(), [b'n', b'0'..=b'9', ..]);
-        if !shown.is_empty() {
-            shown.push_str(if starts_with_node { "\n" } else { "; " });
-        }
-        shown.push_str(clause);
-    }
-    shown
-}
-
-/// Returns the words of `text` that contain no digits and are not units of time.
-pub fn without_numbers(text: &str) -> Vec<&str> {
-    let words = text.split(|c: char| c.is_whitespace() || ",;:()".contains(c));
-    let is_unit = |word: &str| ["", "ns", "µs", "ms", "s", "min", "h"].contains(&word);
-    words.filter(|word| !is_unit(word) && !word.contains(|c: char| c.is_ascii_digit())).collect()
-}
-
-/// Formats a role, given its name in traces.
-pub fn role(name: &str) -> String {
-    plain::split_camel_case(name).replace(' ', "-")
-}
-
 /// Formats node ids as a list, for example `n1, n2 and n3`.
 #[must_use]
 pub fn nodes(list: &[u64]) -> String {
-    listed(&list.iter().map(|node| format!("n{node}")).collect::<Vec<_>>())
+    listed(&list.iter().copied().map(name).collect::<Vec<_>>())
 }
 
 /// Joins words into a list, for example `a, b and c`. An empty list gives `nobody`.
@@ -134,8 +107,13 @@ pub fn reply(reply: &Reply) -> String {
     }
 }
 
-fn node_or_leader(node: u64) -> String {
-    if node == 0 { "the leader".to_owned() } else { format!("n{node}") }
+fn name(node: u64) -> String {
+    if node == Fault::LEADER { "the leader".to_owned() } else { format!("n{node}") }
+}
+
+/// Names the node that receives an operator's request, where 0 stands for the leader.
+fn asked(node: u64) -> String {
+    name(if node == 0 { Fault::LEADER } else { node })
 }
 
 /// Describes a fault, given its JSON form from a trace or schedule. The planned duration is left
@@ -143,7 +121,7 @@ fn node_or_leader(node: u64) -> String {
 #[must_use]
 pub fn fault(value: &Value) -> String {
     match Fault::deserialize(value) {
-        Ok(fault) => describe_fault(&fault).replace(&format!("n{}", Fault::LEADER), "the leader"),
+        Ok(fault) => describe_fault(&fault),
         Err(_) => format!("a fault that this version cannot parse: {value}"),
     }
 }
@@ -155,23 +133,26 @@ fn describe_fault(fault: &Fault) -> String {
         }
         Fault::Cut { links, .. } => cut(links),
         Fault::Clog { from, to, .. } => obstacle(Obstacle::Clogged(*from, *to)),
-        Fault::Kill { node, .. } => format!("n{node} is killed"),
+        Fault::Kill { node, .. } => format!("{node} is killed", node = name(*node)),
         Fault::PowerLoss { nodes: all, .. } => {
             let verb = if all.len() == 1 { "loses" } else { "lose" };
             format!("{} {verb} power", nodes(all))
         }
         Fault::Pause { node, .. } => obstacle(Obstacle::Paused(*node)),
         Fault::Operate { node, what } => {
-            format!("an operator asks {} to {}", node_or_leader(*node), what.phrase())
+            format!("an operator asks {} to {}", asked(*node), what.phrase())
         }
         Fault::Relevel { node, level, .. } => {
-            format!("n{node} is restarted with protocol level {level}")
+            format!("{node} is restarted with protocol level {level}", node = name(*node))
         }
-        Fault::LoseDisk { node } => format!("the disk of n{node} is permanently lost"),
+        Fault::LoseDisk { node } => {
+            format!("the disk of {node} is permanently lost", node = name(*node))
+        }
         Fault::WipeRemoved { node } => {
             format!(
-                "if n{node} has been removed from the cluster, its disk is wiped and it \
-                restarts with the same ID"
+                "if {node} has been removed from the cluster, its disk is wiped and it \
+                restarts with the same ID",
+                node = name(*node)
             )
         }
         Fault::LoseMajority { nodes: all, .. } => {
@@ -183,21 +164,21 @@ fn describe_fault(fault: &Fault) -> String {
         }
         Fault::Poison {} => "the next command makes every state machine fail".to_owned(),
         Fault::AtMoment { moment, node, strike, .. } => {
-            let node = if *node == 0 { "a node".to_owned() } else { format!("n{node}") };
+            let node = if *node == 0 { "a node".to_owned() } else { name(*node) };
             format!("from now on, {}", describe_trigger(&node, *moment, *strike))
         }
         Fault::Hang { node, what: Hanging::Disk, .. } => obstacle(Obstacle::DiskHangs(*node)),
         Fault::Hang { node, what: Hanging::Machine, .. } => obstacle(Obstacle::MachineHangs(*node)),
         Fault::BreakMachine { node, .. } => {
-            format!("the state machine of n{node} will fail at the next command")
+            format!("the state machine of {node} will fail at the next command", node = name(*node))
         }
         Fault::Unlike { node, how } => {
-            format!("n{node} is configured differently: {}", describe_override(how))
+            format!("{} is configured differently: {}", name(*node), describe_override(how))
         }
         Fault::Upkeep { node, what } => {
             format!(
                 "after the faults are healed, an operator asks {} to {}",
-                node_or_leader(*node),
+                asked(*node),
                 what.phrase()
             )
         }
@@ -212,36 +193,37 @@ fn describe_fault(fault: &Fault) -> String {
 }
 
 fn describe_incident(node: u64, incident: Incident) -> String {
+    let node = name(node);
     match incident {
-        Incident::Reset => format!("connections of n{node} are reset"),
-        Incident::Silence => format!("connections of n{node} die without notice"),
-        Incident::HalfOpen => format!("connections of n{node} end at one side only"),
-        Incident::Throttle => format!("the bandwidth of n{node} is limited"),
+        Incident::Reset => format!("connections of {node} are reset"),
+        Incident::Silence => format!("connections of {node} die without notice"),
+        Incident::HalfOpen => format!("connections of {node} end at one side only"),
+        Incident::Throttle => format!("the bandwidth of {node} is limited"),
         Incident::KillClient => "a client process is killed".to_owned(),
         Incident::IsolateClient => "a client process is partitioned".to_owned(),
-        Incident::Restart => format!("n{node} is shut down"),
-        Incident::Move => format!("n{node} is given another address, and is shut down"),
+        Incident::Restart => format!("{node} is shut down"),
+        Incident::Move => format!("{node} is given another address, and is shut down"),
         Incident::Backup => "an operator takes a backup".to_owned(),
         Incident::Restore => {
             "an operator replaces the cluster by its last backup, if any".to_owned()
         }
         Incident::RaiseVersion => "an operator asks to raise the version".to_owned(),
-        Incident::Corrupt => format!("a file of n{node} is corrupted"),
-        Incident::CorruptStopped => format!("a file of n{node} is corrupted while it is stopped"),
+        Incident::Corrupt => format!("a file of {node} is corrupted"),
+        Incident::CorruptStopped => format!("a file of {node} is corrupted while it is stopped"),
         Incident::CorruptEntries => "different entries are corrupted on a majority".to_owned(),
-        Incident::RollBack => format!("the directory of n{node} is copied"),
+        Incident::RollBack => format!("the directory of {node} is copied"),
         Incident::FailCapture => "the next attempt to write a state is made to fail".to_owned(),
-        Incident::StrayConnection => format!("another program connects to n{node}"),
-        Incident::SwapAddresses => format!("n{node} is restarted with two addresses swapped"),
-        Incident::ChangeFrameLimit => format!("n{node} is restarted with another frame limit"),
-        Incident::DeleteDirectory => format!("the data directory of n{node} is deleted"),
+        Incident::StrayConnection => format!("another program connects to {node}"),
+        Incident::SwapAddresses => format!("{node} is restarted with two addresses swapped"),
+        Incident::ChangeFrameLimit => format!("{node} is restarted with another frame limit"),
+        Incident::DeleteDirectory => format!("the data directory of {node} is deleted"),
         Incident::LoseReplies => "a client prepares a write whose reply will be lost".to_owned(),
         Incident::WrongCertificate => {
-            format!("n{node} runs with another node's certificate")
+            format!("{node} runs with another node's certificate")
         }
-        Incident::LimitClients => format!("n{node} runs with room for one client"),
+        Incident::LimitClients => format!("{node} runs with room for one client"),
         Incident::ForbiddenRequest => "a client asks for a change that it may not make".to_owned(),
-        Incident::LoseVolume => format!("n{node} is restarted on an empty volume"),
+        Incident::LoseVolume => format!("{node} is restarted on an empty volume"),
         Incident::Compare => "an operator compares the replicas".to_owned(),
         Incident::FailQuery => "the next query is made to panic".to_owned(),
     }
@@ -249,12 +231,14 @@ fn describe_incident(node: u64, incident: Incident) -> String {
 
 pub fn obstacle(obstacle: Obstacle) -> String {
     match obstacle {
-        Obstacle::Down(n) => format!("n{n} is down"),
-        Obstacle::Paused(n) => format!("n{n} is paused"),
-        Obstacle::DiskHangs(n) => format!("the disk of n{n} hangs"),
-        Obstacle::MachineHangs(n) => format!("the state machine of n{n} hangs"),
+        Obstacle::Down(n) => format!("{n} is down", n = name(n)),
+        Obstacle::Paused(n) => format!("{n} is paused", n = name(n)),
+        Obstacle::DiskHangs(n) => format!("the disk of {n} hangs", n = name(n)),
+        Obstacle::MachineHangs(n) => format!("the state machine of {n} hangs", n = name(n)),
         Obstacle::Cut(from, to) => cut(&[(from, to)]),
-        Obstacle::Clogged(from, to) => format!("messages from n{from} to n{to} are held back"),
+        Obstacle::Clogged(from, to) => {
+            format!("messages from {from} to {to} are held back", from = name(from), to = name(to))
+        }
     }
 }
 

@@ -29,7 +29,7 @@ use crate::random::stream::{Purpose, Stream};
 pub const DATABASE_PREFIX: &str = "database-";
 
 /// The kind of operation that fails with an I/O error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 pub enum Failure {
     /// A sync of a file or of the directory. A file's dirty pages are then marked as clean.
     Sync,

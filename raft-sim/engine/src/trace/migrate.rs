@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use super::record::{Line, Scope, Trace};
 use crate::{
-    evidence::{self, Evidence, Field, Meaning, Mode, NodeOutput, OperationStep, plain},
+    evidence::{self, Evidence, Field, Meaning, Mode, NodeOutput, OperationStep},
     oracle::{Defect, Subject},
     workload::kv::Reply,
 };
@@ -20,6 +20,10 @@ pub(super) fn convert(trace: &mut Trace) {
     trace.lines.iter_mut().for_each(convert_line);
 
     let Some(why) = trace.footer.why.as_mut().and_then(Value::as_object_mut) else { return };
+    if let Some(message) = why.get("message").and_then(Value::as_str) {
+        let is_hang = message.starts_with("it does not come back from a step");
+        why.insert("hang".to_owned(), is_hang.into());
+    }
     let Some(reason) = why.get("reason").and_then(Value::as_str).map(str::to_owned) else { return };
     let is_stop =
         |defect: &Defect| *defect == Defect::Stopped && reason.contains(defect.headline());
@@ -223,7 +227,7 @@ fn fact_of_note(text: &str, n: u64) -> Option<Evidence> {
             Evidence::Remark { text: rest(1), about }
         }
         ["operation" | "compact" | "State", ..] | [_, "ends;", "goal", ..] => return None,
-        _ => Evidence::Remark { text: plain::text(text), about: subject(text) },
+        _ => Evidence::Remark { text: text.to_owned(), about: subject(text) },
     })
 }
 

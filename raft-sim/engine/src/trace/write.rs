@@ -183,9 +183,12 @@ fn verdict(verdict: &Verdict) -> (&'static str, Option<Value>) {
                 "defect": violation.defect.map(Defect::name),
             })),
         ),
-        Verdict::Panic { message, node, event, at } => {
-            ("panic", Some(json!({ "message": message, "node": node, "event": event, "at": at })))
-        }
+        Verdict::Panic { message, is_hang, node, event, at } => (
+            "panic",
+            Some(
+                json!({ "message": message, "hang": is_hang, "node": node, "event": event, "at": at }),
+            ),
+        ),
         Verdict::Inconclusive(why) => ("inconclusive", Some(why.as_str().into())),
         Verdict::Internal(why) => ("internal", Some(why.as_str().into())),
     }

@@ -12,14 +12,13 @@ use super::{
 };
 use crate::{
     evidence::{
-        self, Deviations, Evidence, Inherited, Meaning, Message, NodeOutput, Obstacle, Obstacles,
-        Queued, internals, messages,
+        Deviations, Evidence, Inherited, Meaning, Message, NodeOutput, Obstacle, Obstacles, Queued,
+        messages,
         status::{self, Fields},
         steps,
     },
     host::{Handled, Hosted},
     oracle::Observation,
-    outcome::Line,
     process::{
         Answer, Effect, Entry, EntryId, HardRecord, Input, Kind, NodeView,
         core::Core,
@@ -235,6 +234,15 @@ impl Watch {
         }
     }
 
+    /// Records the decisions that `node` has noted in its step, if it is a `raft-core` node.
+    #[cold]
+    pub(super) fn record_notes(&mut self, node: NodeId, core: Option<&Core>) {
+        let notes = core.into_iter().flat_map(Core::notes);
+        self.record_evidence(|| {
+            notes.map(|note| Evidence::Output { n: node.0, output: NodeOutput::Note(*note) })
+        });
+    }
+
     /// Records the state of node `n` after a step, and its rejection of an operator's request.
     #[cold]
     pub(super) fn record_step(&mut self, hosts: &Hosts, n: usize, answer: Option<Answer>) {
@@ -283,7 +291,7 @@ impl Watch {
 pub(super) fn describe(message: &AnyMessage, id: u64) -> Message {
     let label = message.label();
     let described = match message.peek::<Core>() {
-        None => messages::of_foreign(&label, message),
+        None => messages::of_foreign(&label),
         Some(letter) => messages::of_envelope(&letter.envelope),
     };
     Message { id: Some(id), ..described }
@@ -291,15 +299,6 @@ pub(super) fn describe(message: &AnyMessage, id: u64) -> Message {
 
 fn rejection(node: NodeId, why: &str) -> Evidence {
     Evidence::Output { n: node.0, output: NodeOutput::Rejected { why: why.to_owned() } }
-}
-
-/// Adds the private fields of the running `raft-core` nodes to the `last` line of the trace.
-#[cold]
-pub(super) fn record_internals(hosts: &[Host], last: &mut Line) {
-    let cores = hosts.iter().filter_map(|host| host.process.as_ref()?.peek::<Core>());
-    for fact in cores.filter_map(|core| internals::of(core.node())) {
-        evidence::append(&mut last.rest, &fact);
-    }
 }
 
 impl World<'_> {

@@ -361,10 +361,7 @@ impl<'s> World<'s> {
 
         let (applied, listed) = self.fates.applied();
         let fates = FatesMet { applied: applied + self.manual.applied(), listed };
-        let mut trace = self.watch.take_trace();
-        if let (Verdict::Violation(_), Some(last)) = (&verdict, trace.last_mut()) {
-            evidence::record_internals(&self.hosts, last);
-        }
+        let trace = self.watch.take_trace();
 
         let oracles = &self.watch.oracles;
         RunOutcome {

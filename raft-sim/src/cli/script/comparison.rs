@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use raft_cluster::script::{Action, Command, Scenario};
+use raft_cluster::script::{Action, Command, CommandFailure, Scenario};
 
 use super::LoadedScript;
 use crate::{
@@ -71,13 +71,16 @@ impl Comparison {
     pub(super) fn of_test_runner(
         file: &Scenario,
         bless: Option<&Path>,
-        is_mistake: impl Fn(&str) -> bool,
+        is_mistake: impl Fn(&CommandFailure) -> bool,
     ) -> Result<Self, CliError> {
         let incomplete = Self::with_summary("the output is incomplete");
         match guard::catch(|| file.output_of_core()) {
             Ok(Ok(outputs)) => Self::of_all(file, &outputs, bless),
-            Ok(Err(why)) if is_mistake(&why) => Ok(Self { failed: Some(why), ..incomplete }),
-            Ok(Err(why)) | Err(why) => Ok(Self { differences: vec![why], ..incomplete }),
+            Ok(Err(why)) if is_mistake(&why) => {
+                Ok(Self { failed: Some(why.to_string()), ..incomplete })
+            }
+            Ok(Err(why)) => Ok(Self { differences: vec![why.to_string()], ..incomplete }),
+            Err(panic) => Ok(Self { differences: vec![panic], ..incomplete }),
         }
     }
 
@@ -120,8 +123,9 @@ impl Comparison {
         bless: Option<&Path>,
     ) -> Result<Self, CliError> {
         let scenario = &script.run.scenario;
-        let is_mistake =
-            |why: &str| scenario.commands.iter().any(|command| failed_to_print(command, why));
+        let is_mistake = |why: &CommandFailure| {
+            scenario.commands.iter().any(|command| failed_to_print(command, why))
+        };
         let whole = Self::of_test_runner(&script.file, bless, is_mistake)?;
 
         // That output came from a second run, so check that the simulated run agrees with it.
@@ -161,7 +165,7 @@ impl Comparison {
 
 /// Returns whether the error `why` is that of `command`, and the command only prints. Such an error
 /// is a mistake in the script, such as a misspelt field.
-fn failed_to_print(command: &Command, why: &str) -> bool {
+fn failed_to_print(command: &Command, why: &CommandFailure) -> bool {
     matches!(command.action(), Some(Action::Show { .. } | Action::Details(_)))
-        && why.starts_with(&command.blame(""))
+        && (why.line, &why.command) == (command.line, &command.text)
 }

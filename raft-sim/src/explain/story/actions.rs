@@ -14,11 +14,12 @@ use self::event::Event;
 use super::{
     changes,
     clients::Clients,
-    cluster::{Cluster, NodeNow},
+    cluster::{Cluster, NodeNow, Role},
     facts,
     flaws::{self, Flaw, Step},
     knowledge::{Knowledge, Moment},
     notes,
+    shape::{Form, Shape},
     tag::Tag,
     words,
 };
@@ -34,7 +35,7 @@ use crate::{
 pub(super) const NO_NODE: u64 = 0;
 
 /// The kind of an action, which determines how relevant it is to a failure.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Kind {
     /// A node starts for the first time.
     Start,
@@ -112,6 +113,7 @@ pub(super) struct Action {
     pub(super) led: bool,
     pub(super) kind: Kind,
     pub(super) tag: Tag,
+    pub(super) form: Form,
     pub(super) topic: Topic,
     /// The name of the mistake, if Raft does not allow the action.
     pub(super) flaw: Option<&'static str>,
@@ -140,6 +142,7 @@ impl Action {
             led: false,
             kind,
             tag: Tag::Plain,
+            form: Form::Plain,
             topic,
             flaw: None,
             entries: None,
@@ -185,9 +188,9 @@ impl Action {
         matches!(self.tag, Tag::Plan { is_request: true } | Tag::Upkeep)
     }
 
-    /// Returns the text without its numbers, which repetitions of the action share.
-    pub(super) fn shape(&self) -> String {
-        words::without_numbers(&self.text).join(" ")
+    pub(super) fn shape(&self) -> Shape<'_> {
+        let Self { kind, topic, flaw, ref form, .. } = *self;
+        Shape { kind, topic, form, flaw, is_rejected: self.tag == Tag::RejectedInput }
     }
 }
 
@@ -215,7 +218,7 @@ struct Before {
 
 impl Before {
     fn was_leader(&self) -> bool {
-        self.state.role == "Leader"
+        self.state.role == Role::Leader
     }
 }
 
@@ -577,11 +580,8 @@ fn state_after<'a>(
 /// Returns the state in which node `n`, which is down after `line`, took its last step.
 fn state_at_crash(line: &Line, n: u64, before: &NodeNow, now: &NodeNow) -> NodeNow {
     let view = if line.n == n { line.rest.get("view") } else { None };
-    let role = view.and_then(|view| view["role"].as_str()).unwrap_or(&before.role);
-
-    let mut last = if view.is_some() && now.term > 0 { now.clone() } else { before.clone() };
-    role.clone_into(&mut last.role);
-    last
+    let last = if view.is_some() && now.term > 0 { now } else { before };
+    NodeNow { role: view.map_or(before.role, Role::of_view), ..last.clone() }
 }
 
 /// Makes each rejection of an input a part of the sentence about that input.

@@ -2,8 +2,9 @@
 
 use super::{
     actions::Kind,
+    cluster::Role,
     focus::Focus,
-    history::{Dated, History, Role},
+    history::{Dated, History},
     words,
 };
 use crate::explain::evidence::Field;

@@ -2,6 +2,7 @@
 
 use super::{
     actions::{Action, Kind},
+    cluster::Role,
     flaws::{Flaw, Step},
     logs, words,
 };
@@ -68,27 +69,30 @@ fn role(step: &Step<'_>, received: Option<(u64, &Message)>) -> Option<Action> {
     }
 
     let mut flaw = None;
-    let (kind, text) = match now.role.as_str() {
-        "Leader" if is_new => {
+    let (kind, text) = match now.role {
+        Role::Leader if is_new => {
             let (text, found) = step.election();
             flaw = found;
             (Kind::Win, text)
         }
-        "Leader" => return None,
-        role if before.role == "Leader" && before.boots == now.boots => {
+        Role::Leader => return None,
+        role if before.role == Role::Leader && before.boots == now.boots => {
             // A leader also reaches a new term by campaigning, so blame only a message of that term.
-            let why = match received
-                .filter(|(_, message)| message.term == term && term > before.term)
-            {
-                Some((peer, _)) => format!(", because a message from n{peer} has term {term}"),
-                None if role == "Candidate" => format!(" and starts an election in term {term}"),
-                None => String::new(),
-            };
+            let why =
+                match received.filter(|(_, message)| message.term == term && term > before.term) {
+                    Some((peer, _)) => format!(", because a message from n{peer} has term {term}"),
+                    None if role == Role::Candidate => {
+                        format!(" and starts an election in term {term}")
+                    }
+                    None => String::new(),
+                };
             (Kind::StepDown, format!("steps down as leader of term {}{why}", before.term))
         }
-        "PreCandidate" if is_new => (Kind::Campaign, format!("starts a pre-vote in term {term}")),
-        "Candidate" if is_new => (Kind::Campaign, format!("starts an election in term {term}")),
-        "Follower" if now.leader > 0 && now.leader != step.n => {
+        Role::PreCandidate if is_new => {
+            (Kind::Campaign, format!("starts a pre-vote in term {term}"))
+        }
+        Role::Candidate if is_new => (Kind::Campaign, format!("starts an election in term {term}")),
+        Role::Follower if now.leader > 0 && now.leader != step.n => {
             (Kind::Follow, format!("follows n{} in term {term}", now.leader))
         }
         _ => return None,
@@ -117,7 +121,7 @@ fn log(step: &Step<'_>, is_snapshot: bool) -> Vec<Action> {
     if shared < new {
         let entries = logs::describe(&now.log, shared + 1, new);
         let (topic, contents, sessions) = contents(step, shared + 1, new);
-        let action = if now.role == "Leader" {
+        let action = if now.role == Role::Leader {
             let mut action =
                 Action::new(Kind::Write, topic, format!("appends {entries} to its log{contents}"));
             action.about.sessions.extend(sessions);
@@ -187,8 +191,8 @@ fn commit_change(step: &Step<'_>) -> Option<Action> {
     }
 
     let entries = logs::describe(&now.log, change.first(), change.last());
-    let has_led_this_term = before.role == "Leader" && before.term == now.term;
-    if now.role == "Leader" || has_led_this_term {
+    let has_led_this_term = before.role == Role::Leader && before.term == now.term;
+    if now.role == Role::Leader || has_led_this_term {
         let (evidence, flaw) = step.leader_commit();
         Some(action(format!("commits {entries}{evidence}")).flawed(flaw))
     } else {

@@ -4,7 +4,7 @@
 //! their numbers, only the latest stay relevant, so that repetition cannot crowd out a rare step. An
 //! important step is described with the input that triggered it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::{
     Detail,
@@ -15,7 +15,10 @@ use super::{
     tag::Tag,
     unfinished::Unfinished,
 };
-use crate::explain::evidence::Topic;
+use crate::{
+    collections::{FixedMap, FixedSet},
+    explain::evidence::Topic,
+};
 
 /// A run with more faults than this is assumed not to be shrunk, so that most of its faults are
 /// irrelevant.
@@ -112,7 +115,7 @@ impl Criteria<'_> {
             return Vec::new();
         }
 
-        let mut shapes = BTreeSet::new();
+        let mut shapes = FixedSet::default();
         let mut notable = Vec::new();
         for (at, action) in actions.iter().enumerate().skip(start) {
             let matters = self.focus.topics.contains(&action.topic)
@@ -182,7 +185,7 @@ impl Criteria<'_> {
                 (action.topic == Topic::Election && action.kind != Kind::Bookkeeping)
                     || action.kind == Kind::Delayed
             };
-            let mut shapes = BTreeSet::new();
+            let mut shapes = FixedSet::default();
             for at in latest(*n).filter(|at| is_part(&actions[*at])).take(ROUND_MAX) {
                 if shapes.insert((actions[at].peer, actions[at].shape())) {
                     steps.push(at);
@@ -197,7 +200,7 @@ impl Criteria<'_> {
     fn rank(&self, actions: &[Action], has_flaw: bool) -> Vec<Rank> {
         let few_faults =
             actions.iter().filter(|action| action.kind == Kind::Fault).count() <= FEW_FAULTS;
-        let mut similar: BTreeMap<(u64, u64, String), u32> = BTreeMap::new();
+        let mut similar: FixedMap<_, u32> = FixedMap::default();
         let mut ranks = Vec::new();
         for (at, action) in actions.iter().enumerate().rev() {
             let Relevance { mut weight, is_named } = self.relevance(action, few_faults);
@@ -214,7 +217,9 @@ impl Criteria<'_> {
             }
 
             if weight >= RELEVANT {
-                let later = similar.entry((action.node, action.peer, action.shape())).or_default();
+                let operation = action.operation.filter(|_| is_named);
+                let key = (action.node, action.peer, operation, action.shape());
+                let later = similar.entry(key).or_default();
                 let is_key = matches!(action.kind, Kind::Win | Kind::Fault | Kind::Restart);
                 let max_similar = if is_named || is_key { 3 * SIMILAR_MAX } else { SIMILAR_MAX };
                 weight = if *later >= max_similar {

@@ -201,7 +201,14 @@ mod tests {
                 Circumstance::UninformedVoter => of(Defect::ChangeLosesQuorum),
             };
             let event = self.0.len() as u64;
-            let failure = Failure { rule: Some(rule), defect, cause, event, reason: String::new() };
+            let failure = Failure {
+                rule: Some(rule),
+                is_hang: false,
+                defect,
+                cause,
+                event,
+                reason: String::new(),
+            };
             assert_eq!(Circumstance::relevant_to(&failure), Some(expected));
 
             let entries = entries.iter().copied().collect();

@@ -3,17 +3,48 @@
 //! A trace records only changes. Accumulating them gives the state of the cluster after any event,
 //! without running the system again.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use raft_json::Value;
+use serde::{Deserialize, Serialize};
 
+use super::logs;
 pub use super::logs::Log;
-use super::logs::{self, Entries, ReceivedEntries};
 use crate::{
     explain::evidence::{Evidence, Inherited},
     outcome::Line,
     units::Ns,
 };
+
+/// The role of a node, with its name in traces.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "these are the roles of Raft")]
+pub enum Role {
+    #[default]
+    #[serde(rename = "down")]
+    Down,
+    Follower,
+    PreCandidate,
+    Candidate,
+    Leader,
+}
+
+impl Role {
+    /// Returns the role in the `view` of a trace line.
+    pub(super) fn of_view(view: &Value) -> Self {
+        Self::deserialize(&view["role"]).unwrap_or(Self::Follower)
+    }
+
+    pub(crate) const fn noun(self) -> &'static str {
+        match self {
+            Self::Down => "down",
+            Self::Follower => "follower",
+            Self::PreCandidate => "pre-candidate",
+            Self::Candidate => "candidate",
+            Self::Leader => "leader",
+        }
+    }
+}
 
 /// The reconstructed state of one node at some point in a trace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,8 +53,8 @@ pub struct NodeNow {
     pub up: bool,
     /// The number of times that the node has started.
     pub boots: u64,
-    /// The node's role as named in traces, or `down`.
-    pub role: String,
+    /// The node's role.
+    pub role: Role,
     /// The node's current term.
     pub term: u64,
     /// The candidate that the node voted for in this term, or 0 for none.
@@ -65,8 +96,6 @@ struct SentMessage {
     line: usize,
     at: Ns,
     arrived: bool,
-    /// The entries that the message carries, taken from the sender's log at the time of sending.
-    entries: Option<Entries>,
 }
 
 /// The key that matches a delivery to its send.
@@ -86,11 +115,6 @@ pub struct Cluster {
     /// The state of each node, by id.
     pub nodes: BTreeMap<u64, NodeNow>,
     sent: BTreeMap<MessageKey, VecDeque<SentMessage>>,
-    /// The entries recently delivered to each node.
-    arrived: BTreeMap<u64, ReceivedEntries>,
-    votes_sent: BTreeSet<Vote>,
-    /// The voters whose votes have been delivered, by candidate and term.
-    votes_received: BTreeMap<(u64, u64), BTreeSet<u64>>,
     /// Whether the trace has evidence, which makes guesses about the disks unnecessary.
     has_evidence: bool,
     inherited: Inherited,
@@ -110,20 +134,6 @@ impl Cluster {
     #[must_use]
     pub fn node(&self, n: u64) -> NodeNow {
         self.nodes.get(&n).cloned().unwrap_or_default()
-    }
-
-    /// Returns the nodes whose votes `candidate` has received in `term`. Its own vote counts only
-    /// while it is in that term.
-    #[must_use]
-    pub fn voters(&self, candidate: u64, term: u64) -> Vec<u64> {
-        let own = self.node(candidate);
-        let votes_received = self.votes_received.get(&(candidate, term));
-        let mut voters: Vec<u64> =
-            votes_received.map(|all| all.iter().copied().collect()).unwrap_or_default();
-        if own.term == term && own.vote == candidate {
-            voters.push(candidate);
-        }
-        voters
     }
 
     /// Applies `line`, which is at index `position` in the trace. If the event delivers a message,
@@ -180,11 +190,6 @@ impl Cluster {
         let from = number("from");
         let term = number("term");
 
-        let vote = Vote { voter: from, term, candidate: line.n };
-        if kind == "vote-reply" && self.votes_sent.contains(&vote) {
-            self.votes_received.entry((line.n, term)).or_default().insert(from);
-        }
-
         let key = MessageKey {
             from,
             to: line.n,
@@ -197,9 +202,6 @@ impl Cluster {
         // the most recent.
         let sent = self.sent.get_mut(&key)?.iter_mut().rfind(|sent| is_copy || !sent.arrived)?;
         sent.arrived = true;
-        if let Some(entries) = &sent.entries {
-            logs::record_received(self.arrived.entry(line.n).or_default(), entries.clone());
-        }
         Some(Origin { line: sent.line, took: line.t.saturating_sub(sent.at) })
     }
 
@@ -222,7 +224,7 @@ impl Cluster {
                 node.up = *is_up;
                 node.boots = 1;
                 if !is_up {
-                    "down".clone_into(&mut node.role);
+                    node.role = Role::Down;
                 }
             }
             Evidence::View { n, view } => self.apply_view(*n, view),
@@ -247,7 +249,8 @@ impl Cluster {
         let last_term = self.inherited.real_term(last, last_term);
 
         let node = self.nodes.entry(n).or_default();
-        view.get("role").and_then(Value::as_str).unwrap_or("").clone_into(&mut node.role);
+        let committed = node.commit;
+        node.role = Role::of_view(view);
         node.term = number("term");
         node.vote = number("vote");
         node.leader = number("leader");
@@ -256,9 +259,7 @@ impl Cluster {
         node.applied = number("applied");
 
         if logs::last_position(&node.log) != (last_term, last) {
-            let leads = node.role == "Leader" && node.term == last_term;
-            let arrived = self.arrived.entry(n).or_default();
-            logs::infer_up_to(&mut node.log, last_term, last, leads, arrived);
+            logs::end_at(&mut node.log, committed, (last_term, last));
         }
     }
 
@@ -266,22 +267,10 @@ impl Cluster {
     fn apply_effect(&mut self, position: usize, line: &Line, fact: &Evidence) {
         match *fact {
             Evidence::Send { n, peer: to, ref kind, first, last } => {
-                let kind = kind.as_str();
                 let Some(own) = self.nodes.get(&n) else { return };
-                if kind == "vote-reply" && own.vote == to {
-                    self.votes_sent.insert(Vote { voter: n, term: own.term, candidate: to });
-                }
-
                 let key =
-                    MessageKey { from: n, to, kind: kind.to_owned(), term: own.term, first, last };
-                let entries = match kind {
-                    _ if self.has_evidence => None,
-                    "append" => Some(logs::entries_between(&own.log, first, last)),
-                    // A snapshot covers all entries up to its last index.
-                    "snapshot" | "install-meta" => Some(logs::entries_between(&own.log, 1, last)),
-                    _ => None,
-                };
-                let sent = SentMessage { line: position, at: line.t, arrived: false, entries };
+                    MessageKey { from: n, to, kind: kind.clone(), term: own.term, first, last };
+                let sent = SentMessage { line: position, at: line.t, arrived: false };
                 self.sent.entry(key).or_default().push_back(sent);
             }
             Evidence::Persist { n, hard } if n > 0 => {
@@ -290,16 +279,12 @@ impl Cluster {
             Evidence::Down { n, .. } => {
                 let node = self.nodes.entry(n).or_default();
                 node.up = false;
-                "down".clone_into(&mut node.role);
+                node.role = Role::Down;
             }
             Evidence::Wiped { n, .. } => {
                 // The next start of a wiped node is that of a new member, which remembers nothing.
                 if let Some(node) = self.nodes.get_mut(&n) {
-                    *node = NodeNow {
-                        boots: node.boots,
-                        role: "down".to_owned(),
-                        ..NodeNow::default()
-                    };
+                    *node = NodeNow { boots: node.boots, ..NodeNow::default() };
                 }
             }
             _ => {}
@@ -317,9 +302,9 @@ impl core::fmt::Display for Cluster {
 
             writeln!(
                 f,
-                "  n{n}  {:<12}  term {}, {vote}{saved}; log {}; persisted {}, committed {}, \
+                "  n{n}  {:<13}  term {}, {vote}{saved}; log {}; persisted {}, committed {}, \
                  applied {}",
-                node.role,
+                node.role.noun(),
                 node.term,
                 terms(&node.log),
                 node.durable,

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use raft_json::Value;
 
 use super::{
-    cluster::{Cluster, NodeNow},
+    cluster::{Cluster, NodeNow, Role},
     obstacles::{Conditions, Timeline},
 };
 use crate::{outcome::Line, units::Ns};
@@ -153,9 +153,9 @@ fn node_symbol(node: &NodeNow, is_partitioned: bool) -> String {
     }
 
     let partition = if is_partitioned { "┆" } else { "" };
-    match node.role.as_str() {
-        "Leader" => format!("L{}{partition}", node.term),
-        "Candidate" | "PreCandidate" => format!("?{partition}"),
+    match node.role {
+        Role::Leader => format!("L{}{partition}", node.term),
+        Role::Candidate | Role::PreCandidate => format!("?{partition}"),
         _ if is_partitioned => partition.to_owned(),
         _ => "│".to_owned(),
     }

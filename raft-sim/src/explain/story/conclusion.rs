@@ -9,7 +9,7 @@ use super::{
     flaws::describe_end,
     focus::Focus,
     history::History,
-    ignored, internals, logs,
+    ignored, logs,
     outage::{Period, leaders},
     rules,
     sentences::{add, add_part},
@@ -18,9 +18,8 @@ use super::{
     words,
 };
 use crate::{
-    explain::evidence::{Field, Place, Topic, plain},
+    explain::evidence::{Field, Place, Topic},
     oracle::Rule,
-    system::HANGS,
 };
 
 /// The maximum number of nodes whose state is shown.
@@ -56,12 +55,9 @@ pub(super) fn of(failure: &Failure, findings: &Findings<'_>, history: &History<'
         let rule = rules::describe(id);
         add(&mut text, &format!("BROKEN: {}.", rule.broken));
         parts.push(("Rule:", format!("{}\n({}; {})", rule.words, id.id(), rule.source)));
-        parts.push(("Seen:", plain::json(&words::evidence(&failure.reason))));
+        parts.push(("Seen:", failure.reason.clone()));
     } else {
-        // Skip the node name at the start of the message.
-        let message = failure.reason.split_once(' ').map_or("", |(_, message)| message);
-        let hangs = HANGS.strip_prefix("it ").is_some_and(|start| message.starts_with(start));
-        let verb = if hangs { "hangs" } else { "panicked" };
+        let verb = if failure.is_hang { "hangs" } else { "panicked" };
         add(&mut text, &format!("BROKEN: the system {verb} in event {}.", failure.event));
         parts.push(("Seen:", failure.reason.clone()));
     }
@@ -82,7 +78,7 @@ pub(super) fn of(failure: &Failure, findings: &Findings<'_>, history: &History<'
     let has_flaw = findings.culprit.is_some_and(|step| actions[step.action].flaw.is_some());
     if !has_flaw && narrator.known.is_present && focus.group.is_none() {
         if let Some(stall) = stall {
-            parts.extend(of_stall(failure, stall, findings, history));
+            parts.push(("Stuck:", stuck(failure, stall, findings, history)));
         }
         let states = focus.nodes.iter().take(STATES_MAX);
         let states: Vec<String> =
@@ -114,12 +110,13 @@ fn missing_step(stall: &Stall, findings: &Findings<'_>, history: &History<'_>) -
     due.join("\n")
 }
 
-fn of_stall(
+/// Lists the unfinished work, and what the nodes kept doing.
+fn stuck(
     failure: &Failure,
     stall: &Stall,
     findings: &Findings<'_>,
     history: &History<'_>,
-) -> Vec<(&'static str, String)> {
+) -> String {
     let end = history.timeline.end;
     let final_outage = findings.final_outage();
     let is_in_outage = final_outage.is_some();
@@ -143,9 +140,7 @@ fn of_stall(
         stuck.push(format!("from {} on, the nodes do this:", words::instant(since)));
         stuck.extend(loops.iter().map(|line| format!("- {line}")));
     }
-
-    let fields = internals::describe(history, stall);
-    vec![("Stuck:", stuck.join("\n")), ("Debug:", fields.join("\n"))]
+    stuck.join("\n")
 }
 
 /// Describes the final state of node `n`, leaving out routine parts that are not in `focus`.
@@ -156,7 +151,7 @@ fn state(n: u64, focus: &Focus, is_stall: bool, narrator: &Narrator<'_>) -> Opti
     }
 
     let vote = if node.vote > 0 { format!(" (voted for n{})", node.vote) } else { String::new() };
-    let role = words::role(&node.role);
+    let role = node.role.noun();
     let log = describe_end(logs::last_position(&node.log));
     let mut parts = vec![format!(
         "n{n} is a {role} in term {}{vote}; its log {log}; persisted {}, committed {}, applied {}",

@@ -1,13 +1,16 @@
 //! Turns the evidence of an event into actions.
 
+use core::mem::discriminant;
 use std::collections::BTreeMap;
 
 use super::{
     actions::{Action, Kind, NO_NODE},
-    cluster::Cluster,
+    cluster::{Cluster, Role},
     flaws,
     knowledge::Knowledge,
-    logs, steps,
+    logs,
+    shape::Form,
+    steps,
     tag::Tag,
     words,
 };
@@ -42,7 +45,9 @@ pub(super) fn received(peer: u64, message: &Message, is_copy: bool, delay: Optio
 
 /// Creates the action in which a node sends `message` to `peer`, or receives it from `peer`.
 fn message_action(kind: Kind, peer: u64, message: &Message, text: String) -> Action {
-    let action = Action { peer, term: message.term, ..Action::new(kind, topic_of(message), text) };
+    let form = Form::Message { kind: message.kind.clone(), accepts: message.accepts };
+    let action =
+        Action { peer, form, term: message.term, ..Action::new(kind, topic_of(message), text) };
     match message.entries {
         Some((first, last)) => action.with_entries(first, last),
         None => action,
@@ -58,8 +63,11 @@ struct ChangeGroup {
     peer: u64,
 }
 
+/// The description of a change of status, with its field and new value.
+type Change<'a> = (String, Field, &'a Meaning);
+
 impl ChangeGroup {
-    fn describe(&self, changes: &[String], is_restart: bool) -> Action {
+    fn describe(&self, changes: &[Change<'_>], is_restart: bool) -> Action {
         let verb = if self.is_stored {
             "writes its hard state"
         } else if is_restart {
@@ -70,8 +78,15 @@ impl ChangeGroup {
 
         let kind = if self.is_routine { Kind::Bookkeeping } else { Kind::State };
         let tag = if is_restart && !self.is_stored { Tag::RestoredState } else { Tag::Plain };
-        let text = format!("{verb} ({})", changes.join("; "));
-        Action { peer: self.peer, tag, ..Action::new(kind, self.topic, text) }
+        let kinds = changes.iter().map(|(_, field, new)| (discriminant(field), discriminant(*new)));
+        let clauses: Vec<&str> = changes.iter().map(|(clause, ..)| clause.as_str()).collect();
+        let text = format!("{verb} ({})", clauses.join("; "));
+        Action {
+            peer: self.peer,
+            tag,
+            form: Form::Fields(kinds.collect()),
+            ..Action::new(kind, self.topic, text)
+        }
     }
 }
 
@@ -88,7 +103,7 @@ pub(super) fn status_changes(
     let is_halt = known.meaning(n, Field::Lifecycle).is_halted()
         || fields.iter().any(|(_, new)| new.is_halted());
 
-    let mut groups: BTreeMap<ChangeGroup, Vec<String>> = BTreeMap::new();
+    let mut groups: BTreeMap<ChangeGroup, Vec<Change<'_>>> = BTreeMap::new();
     for &(field, ref new) in fields.iter().filter(|(field, _)| field.place() != Place::Option) {
         let old = known.meaning(n, field);
         let name = field.name();
@@ -113,9 +128,9 @@ pub(super) fn status_changes(
             topic: if is_restart { Topic::Lifecycle } else { field.topic() },
             peer: field.peer().filter(|_| !is_restart).unwrap_or(NO_NODE),
         };
-        groups.entry(group).or_default().push(text);
+        groups.entry(group).or_default().push((text, field, new));
     }
-    groups.values_mut().for_each(|changes| changes.sort());
+    groups.values_mut().for_each(|changes| changes.sort_by(|a, b| a.0.cmp(&b.0)));
 
     groups.iter().map(|(group, changes)| group.describe(changes, is_restart)).collect()
 }
@@ -141,11 +156,12 @@ pub(super) fn other(
                 format!("is asked to {}", what.phrase()),
             );
             action.about.nodes = what.nodes();
+            action.form = Form::Request(discriminant(what));
             (n, action)
         }
         Evidence::Input { n, input } => (n, steps::input(input)),
         Evidence::Output { n, output } => {
-            let mut action = steps::output(output);
+            let mut action = steps::output(output)?;
             if let NodeOutput::ReadReleased { .. } = output {
                 add_basis_of_read(&mut action, *n, cluster, known, now);
             }
@@ -179,7 +195,7 @@ fn queued(input: &Queued) -> Action {
 
 /// Adds to the `release` of a read what node `n` knew, if it leads and that is notable.
 fn add_basis_of_read(release: &mut Action, n: u64, cluster: &Cluster, known: &Knowledge, now: Ns) {
-    let Some(node) = cluster.nodes.get(&n).filter(|node| node.role == "Leader") else { return };
+    let Some(node) = cluster.nodes.get(&n).filter(|node| node.role == Role::Leader) else { return };
     let silence = known.last_response.get(&n).map_or(0, |at| now.saturating_sub(*at));
 
     if logs::term_at(&node.log, node.commit) < node.term {

@@ -27,6 +27,8 @@ const FOUND_WHILE_WORKING: [Defect; 2] = [Defect::IdleWhileLagging, Defect::Idle
 pub struct Failure {
     /// The rule that was broken, or `None` if the system panicked or hung.
     pub rule: Option<Rule>,
+    /// Whether the system hung.
+    pub is_hang: bool,
     /// The way in which the rule was broken, if it has several.
     pub defect: Option<Defect>,
     /// The detail that identifies the failure. A stored trace lacks it.
@@ -57,6 +59,7 @@ impl From<&Violation> for Failure {
     fn from(violation: &Violation) -> Self {
         Self {
             rule: Some(violation.rule),
+            is_hang: false,
             defect: violation.defect,
             cause: violation.cause.clone(),
             event: violation.event,
@@ -66,6 +69,13 @@ impl From<&Violation> for Failure {
 }
 
 impl Failure {
+    /// Returns the failure of a system that has panicked or hung at `node`.
+    pub(super) fn of_crash(message: &str, is_hang: bool, node: u64, event: u64) -> Self {
+        let verb = if is_hang { "hangs" } else { "panicked" };
+        let reason = format!("n{node} {verb}: {}", super::words::printable(message));
+        Self { rule: None, is_hang, defect: None, cause: None, event, reason }
+    }
+
     /// Returns what the failure at the end of the trace `lines` is about.
     pub(super) fn subject(&self, lines: &[Line]) -> Subject {
         let mut facts = lines.last().into_iter().flat_map(|line| evidence::of(&line.rest));

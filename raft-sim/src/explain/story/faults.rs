@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     actions::{Action, Kind},
     obstacles::{self, Span, Timeline},
+    shape::Form,
     tag::Tag,
     words,
 };
@@ -210,8 +211,10 @@ pub(super) fn amend(actions: &mut Vec<Action>, lines: &[Line], timeline: &Timeli
             continue;
         };
         let mut action = Action::new(Kind::Fault, Topic::Lifecycle, text);
-        action.about.nodes =
-            obstacles::fault_in(&lines[first]).map(|fault| fault.nodes()).unwrap_or_default();
+        if let Some(fault) = obstacles::fault_in(&lines[first]) {
+            action.about.nodes = fault.nodes();
+            action.form = Form::Fault(core::mem::discriminant(&fault));
+        }
         action.about.nodes.extend(nodes);
         actions.insert(index, Action { position: first, at: from, ..action });
     }

@@ -6,7 +6,7 @@
 
 use super::{
     actions::{Action, Kind},
-    cluster::{Cluster, NodeNow, Vote},
+    cluster::{Cluster, NodeNow, Role, Vote},
     knowledge::Knowledge,
     logs, words,
 };
@@ -107,7 +107,7 @@ impl Step<'_> {
         }
 
         let leads =
-            |(_, node): &(&u64, &NodeNow)| node.role == "Leader" && node.term == self.now.term;
+            |(_, node): &(&u64, &NodeNow)| node.role == Role::Leader && node.term == self.now.term;
         let (n, leader) = self.cluster.nodes.iter().find(leads)?;
         (*n != self.n).then_some((*n, leader))
     }
@@ -137,7 +137,7 @@ impl Step<'_> {
             return (format!("wins term {term}"), None);
         }
         if self.known.deviations.resumes_term
-            && self.before.role != "Candidate"
+            && self.before.role != Role::Candidate
             && self.before.term == term
         {
             return (format!("resumes its leadership of term {term}"), None);
@@ -281,7 +281,7 @@ impl Step<'_> {
     /// Checks the removal of the entries from index `first` on.
     pub(super) fn truncation(&self, first: u64) -> Option<Flaw> {
         let Self { before, now, .. } = *self;
-        if before.role == "Leader" && now.role == "Leader" && before.term == now.term {
+        if before.role == Role::Leader && now.role == Role::Leader && before.term == now.term {
             return flaw("leader-truncates", ", although a leader may only append".to_owned());
         }
 
@@ -340,7 +340,7 @@ pub(super) fn claim(
             let leader = cluster
                 .nodes
                 .get(&peer)
-                .filter(|peer| peer.role == "Leader" && peer.term == node.term);
+                .filter(|peer| peer.role == Role::Leader && peer.term == node.term);
             let theirs = leader.map_or(0, |leader| logs::term_at(&leader.log, last));
             if term > 0 && theirs > 0 && term != theirs {
                 let clause = format!(

@@ -61,10 +61,9 @@ pub(super) fn extract(lines: &[Line], name: &str, generation: usize) -> Vec<Line
                     Some(fault) => evidence::append(&mut fault.rest, &fact),
                     None => add_fact(&mut parts, line, t, &fact),
                 },
-                Evidence::End { .. }
-                | Evidence::Violation(_)
-                | Evidence::Overdue(_)
-                | Evidence::Internals { .. } => final_facts.push(fact),
+                Evidence::End { .. } | Evidence::Violation(_) | Evidence::Overdue(_) => {
+                    final_facts.push(fact)
+                }
                 _ => {}
             }
         }

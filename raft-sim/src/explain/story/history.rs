@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{
     actions::{Action, Kind, Narrator},
-    cluster::NodeNow,
+    cluster::{NodeNow, Role},
     faults, logs,
     obstacles::Timeline,
     traffic::Traffic,
@@ -22,16 +22,6 @@ pub(super) struct Dated<T> {
     pub(super) at: Ns,
     pub(super) position: usize,
     pub(super) value: T,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Role {
-    #[default]
-    Down,
-    Follower,
-    PreCandidate,
-    Candidate,
-    Leader,
 }
 
 /// A [`NodeNow`] without its log.
@@ -54,13 +44,7 @@ impl State {
         let NodeNow { term, vote, leader, durable, commit, applied, .. } = *node;
         let (last_term, last) = logs::last_position(&node.log);
         let is_vote_durable = node.disk == (term, vote);
-        let role = match node.role.as_str() {
-            _ if !node.up => Role::Down,
-            "Leader" => Role::Leader,
-            "Candidate" => Role::Candidate,
-            "PreCandidate" => Role::PreCandidate,
-            _ => Role::Follower,
-        };
+        let role = if node.up { node.role } else { Role::Down };
         Self {
             role,
             term,
@@ -113,8 +97,6 @@ pub(super) struct History<'a> {
     pub(super) superseded: BTreeMap<u64, Dated<u64>>,
     /// The consistency level for which each read has asked.
     pub(super) read_levels: BTreeMap<u64, String>,
-    /// The private fields of each node at the end of a failed run.
-    pub(super) internals: BTreeMap<u64, BTreeMap<String, String>>,
     /// The trace index of each pending request of an operator, by node and ticket.
     pub(super) tickets: BTreeMap<(u64, u64), usize>,
     states: BTreeMap<u64, Vec<Dated<State>>>,
@@ -140,7 +122,6 @@ impl<'a> History<'a> {
             answers: BTreeMap::new(),
             superseded: BTreeMap::new(),
             read_levels: BTreeMap::new(),
-            internals: BTreeMap::new(),
             tickets: BTreeMap::new(),
             states: BTreeMap::new(),
             fields: BTreeMap::new(),
@@ -219,9 +200,6 @@ impl<'a> History<'a> {
                 }
                 Evidence::ReadLevel { op, level } => {
                     self.read_levels.insert(op, level);
-                }
-                Evidence::Internals { n, fields } => {
-                    self.internals.insert(n, fields);
                 }
                 Evidence::Ticket { n, ticket, is_pending: true } => {
                     self.tickets.insert((n, ticket), position);

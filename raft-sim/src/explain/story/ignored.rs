@@ -1,10 +1,9 @@
 //! Finds the inputs that a stuck node keeps receiving without ever acting on them.
 
-use std::collections::BTreeMap;
-
 use super::{
     actions::{Action, Kind},
     history::History,
+    shape::{self, Form},
     traffic::from_event,
 };
 use crate::{explain::evidence::Topic, units::Ns};
@@ -15,23 +14,21 @@ const REPETITIONS_MIN: usize = 3;
 /// Describes each kind of message or timer that node `n` has repeatedly handled from `since` on,
 /// always without an effect.
 pub(super) fn inputs(history: &History<'_>, n: u64, since: Ns) -> Vec<String> {
-    let mut kinds: BTreeMap<(u64, String), Vec<&Action>> = BTreeMap::new();
-    for action in history.actions.iter().filter(|action| action.at >= since && action.node == n) {
-        if action.kind == Kind::Cause && needs_reaction(history, action) {
-            kinds.entry((action.peer, action.shape())).or_default().push(action);
-        }
-    }
+    let own = history.actions.iter().filter(|action| action.at >= since && action.node == n);
+    let inputs = own.filter(|action| action.kind == Kind::Cause && needs_reaction(history, action));
+    let kinds = shape::group(inputs, |&action| (action.peer, action.shape()));
 
-    let has_effect = |input: &&Action| {
-        history.event(input.position).any(|action| action.node == n && action.kind != Kind::Cause)
+    let is_effect = |action: &Action| {
+        action.node == n && action.kind != Kind::Cause && !matches!(action.form, Form::Note(_))
     };
+    let has_effect = |input: &&Action| history.event(input.position).any(is_effect);
     let describe = |inputs: Vec<&Action>| {
         let count = inputs.len();
         let last = &inputs.last()?.text;
         let is_ignored = count >= REPETITIONS_MIN && !inputs.iter().any(has_effect);
         is_ignored.then(|| format!("{count} times, always without a visible effect: n{n} {last}"))
     };
-    kinds.into_values().filter_map(describe).collect()
+    kinds.into_iter().filter_map(describe).collect()
 }
 
 /// Returns whether `input` is a timer, a request of another node, or a response that should change

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    cluster::{Cluster, Vote},
+    cluster::{Cluster, Role, Vote},
     logs::{self, Log},
 };
 use crate::{
@@ -132,7 +132,7 @@ impl Knowledge {
     /// Records the term that node `n` leads and the entries that it has committed.
     pub(super) fn note_step(&mut self, cluster: &Cluster, n: u64) {
         let Some(node) = cluster.nodes.get(&n) else { return };
-        if node.role == "Leader" {
+        if node.role == Role::Leader {
             self.leaders.insert(node.term, n);
         }
 

@@ -1,11 +1,9 @@
 //! Reconstructs the terms in a node's log from a trace.
 //!
-//! The evidence of a trace has every change of a log. Traces without evidence record only the last
-//! position. A follower's new entries are then taken from the appends that it received, and a
-//! leader's are from its own term. If neither source applies, the entry's term stays unknown and is
-//! left out of explanations.
+//! The evidence of a trace has every change of a log. The oldest traces record only the last position,
+//! so the terms of their other entries may be unknown, and are then left out of explanations.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::sync::Arc;
 
 use super::words;
 use crate::explain::evidence::Terms;
@@ -119,43 +117,6 @@ impl FromIterator<u64> for Log {
 /// Stands in for a term that the trace does not show. It is lower than the term of any entry.
 const UNKNOWN_TERM: u64 = 0;
 
-/// The index of the first entry in a message, and the terms of its entries.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Entries {
-    pub(super) first: u64,
-    pub(super) terms: Vec<u64>,
-}
-
-impl Entries {
-    /// Returns the zero-based offset of the first entry in a log.
-    fn offset(&self) -> usize {
-        usize::try_from(self.first - 1).unwrap_or(0)
-    }
-}
-
-/// The entries of the messages recently delivered to a node, newest last. Several are kept because
-/// some systems queue their inputs.
-pub(super) type ReceivedEntries = VecDeque<Entries>;
-
-/// The number of delivered messages remembered per node, enough to cover an input queue.
-const RECEIVED_MAX: usize = 64;
-
-/// Records delivered `entries`, evicting the oldest message if necessary.
-pub(super) fn record_received(arrived: &mut ReceivedEntries, entries: Entries) {
-    if arrived.len() == RECEIVED_MAX {
-        arrived.pop_front();
-    }
-    arrived.push_back(entries);
-}
-
-/// Returns entries `first` to `last` of the sender's `log`.
-pub(super) fn entries_between(log: &Log, first: u64, last: u64) -> Entries {
-    let first = first.max(1);
-    let runs = log.runs_between(first, last);
-    let terms = runs.flat_map(|(term, count)| core::iter::repeat_n(term, count as usize));
-    Entries { first, terms: terms.collect() }
-}
-
 /// The maximum length of a log that a trace can build up. The trace may come from a file.
 const LENGTH_MAX: usize = 1 << 24;
 
@@ -217,60 +178,20 @@ pub(super) fn common_prefix_len(a: &Log, b: &Log) -> usize {
     common as usize
 }
 
-/// Updates `log` to end at index `last` in `term`, inferring the terms of new entries where
-/// possible.
-pub(super) fn infer_up_to(
-    inferred: &mut Log,
-    term: u64,
-    last: u64,
-    leads: bool,
-    arrived: &ReceivedEntries,
-) {
-    let length = usize::try_from(last).unwrap_or(0).min(LENGTH_MAX);
-    let log: &mut Vec<u64> = &mut inferred.iter().collect();
-    let has_end = |entries: &&Entries| {
-        let at = length.checked_sub(entries.offset() + 1);
-        at.and_then(|at| entries.terms.get(at)) == Some(&term)
-    };
-
-    // A follower has taken its new entries from the newest message that contains the last one.
-    if !leads && let Some(entries) = arrived.iter().rev().find(has_end) {
-        merge_received(log, entries, length);
+/// Makes `log` end with an entry of this term and index, which is all that a trace reveals. The entries
+/// up to `committed` cannot have been replaced.
+pub(super) fn end_at(log: &mut Log, committed: u64, (term, last): (u64, u64)) {
+    let (old_term, old_last) = last_position(log);
+    if term == old_term && last > old_last {
+        return log.push(term, last - old_last);
     }
-
-    // Only a leader's further entries have a known term.
-    log.truncate(length);
-    log.resize(length, if leads { term } else { UNKNOWN_TERM });
-    if let Some(end) = log.last_mut() {
-        *end = term;
+    if term_at(log, last) != term {
+        let before = last.saturating_sub(1);
+        log.resize(committed.min(before));
+        log.resize(before);
+        log.push(term, last - before);
     }
-
-    // Terms never decrease along a log, so entries with a higher term than the last were replaced
-    // by unknown ones.
-    *inferred = Log::default();
-    for run in log.chunk_by(|own, next| own == next) {
-        inferred.push(if run[0] > term { UNKNOWN_TERM } else { run[0] }, run.len() as u64);
-    }
-}
-
-/// Copies received `entries` into the first `length` entries of `log`. As in Raft, an entry with
-/// another term truncates the log.
-fn merge_received(log: &mut Vec<u64>, entries: &Entries, length: usize) {
-    let begin = entries.offset();
-    if log.len() < begin {
-        log.resize(begin, UNKNOWN_TERM);
-    }
-
-    for (at, &term) in (begin..length).zip(&entries.terms) {
-        match log.get_mut(at) {
-            // If only one of the terms is known, it is the higher one.
-            Some(own) if may_be_equal(*own, term) => *own = term.max(*own),
-            _ => {
-                log.truncate(at);
-                log.push(term);
-            }
-        }
-    }
+    log.resize(last);
 }
 
 /// Describes entries `first` to `last` with their terms, for example `entries 3 to 5 of term 2`.
@@ -297,28 +218,18 @@ pub(super) fn describe(log: &Log, first: u64, last: u64) -> String {
 mod tests {
     use super::*;
 
-    fn ends_with(log: &[u64], end: (u64, u64), arrived: &[(u64, &[u64])]) -> Vec<u64> {
-        let entries =
-            |(first, terms): &(u64, &[u64])| Entries { first: *first, terms: terms.to_vec() };
-        let arrived = arrived.iter().map(entries).collect();
-        let (term, last) = end;
-
-        let mut log = log.iter().copied().collect();
-        infer_up_to(&mut log, term, last, false, &arrived);
-        log.iter().collect()
-    }
-
-    #[test]
-    fn received_entries_replace_only_a_conflicting_suffix() {
-        assert_eq!(ends_with(&[1, 1], (2, 4), &[(3, &[1, 2])]), [1, 1, 1, 2]);
-        assert_eq!(ends_with(&[1, 1, 1], (2, 3), &[(2, &[1, 2])]), [1, 1, 2]);
-        assert_eq!(ends_with(&[1, 1, 1, 1], (2, 2), &[(2, &[2])]), [1, 2]);
-    }
-
     #[test]
     fn terms_that_the_trace_omits_stay_unknown() {
-        assert_eq!(ends_with(&[1], (3, 4), &[]), [1, 0, 0, 3]);
-        assert_eq!(ends_with(&[1, 5], (3, 3), &[]), [1, 0, 3]);
+        let ending = |log: &[u64], end: (u64, u64)| {
+            let mut log = log.iter().copied().collect();
+            end_at(&mut log, 1, end);
+            log.iter().collect::<Vec<_>>()
+        };
+
+        assert_eq!(ending(&[1, 2], (2, 4)), [1, 2, 2, 2]);
+        assert_eq!(ending(&[1, 2, 2], (2, 2)), [1, 2]);
+        assert_eq!(ending(&[1], (3, 4)), [1, 0, 0, 3]);
+        assert_eq!(ending(&[1, 2], (3, 3)), [1, 0, 3]);
         assert_eq!(common_prefix_len(&Log::from_iter([1, 0, 3]), &Log::from_iter([1, 2, 3, 4])), 3);
     }
 

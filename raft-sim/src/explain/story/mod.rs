@@ -13,12 +13,13 @@
 //! | `changes`, `facts`, `steps`, `notes` | describe changes of state, messages, other steps of nodes, and the rest |
 //! | `clients` | identifies client operations |
 //! | `tag` | marks the actions that need special treatment |
+//! | `shape` | recognizes the repetitions of an action |
 //! | `flaws` | recognizes steps that Raft does not allow |
 //! | `groups` | extracts the steps of a named group |
 //! | `history`, `traffic` | keep the past states and messages of all nodes |
 //! | `obstacles`, `faults` | reconstruct and describe the real effects of faults |
 //! | `outage` | explains the periods in which no write could commit |
-//! | `stall`, `unfinished`, `requests`, `ignored`, `internals` | diagnose a lack of progress |
+//! | `stall`, `unfinished`, `requests`, `ignored` | diagnose a lack of progress |
 //! | `answers` | names the nodes that served an operation |
 //! | `failure`, `circumstance` | derive the cause that identifies a failure |
 //! | `focus` | follows the facts of a failure back to their causes |
@@ -52,17 +53,15 @@ mod focus;
 mod groups;
 mod history;
 mod ignored;
-mod internals;
 mod knowledge;
 pub mod lines;
 mod logs;
-
 mod notes;
 mod obstacles;
 mod outage;
 mod requests;
-
 mod sentences;
+mod shape;
 mod stall;
 mod steps;
 mod tag;
@@ -88,7 +87,6 @@ use crate::{
     oracle::{Defect, Rule},
     outcome::{Line, RunOutcome, Verdict},
     schedule::{ClientOp, Schedule},
-    system::HANGS,
     trace::record::Trace,
     units::Ns,
 };
@@ -145,13 +143,9 @@ fn describe_statistics(outcome: &RunOutcome) -> String {
 pub fn of_failure(schedule: &Schedule, outcome: &RunOutcome) -> Option<String> {
     let failure = match &outcome.verdict {
         Verdict::Violation(violation) => Failure::from(violation),
-        Verdict::Panic { message, node, event, .. } => Failure {
-            rule: None,
-            defect: None,
-            cause: None,
-            event: *event,
-            reason: panic_reason(message, *node),
-        },
+        Verdict::Panic { message, is_hang, node, event, .. } => {
+            Failure::of_crash(message, *is_hang, *node, *event)
+        }
         _ => return None,
     };
     Some(story(schedule, &outcome.trace, Some(&failure), Detail::Short))
@@ -217,26 +211,25 @@ fn failure_in(trace: &Trace) -> Option<Failure> {
     let field = |name: &str| why.and_then(|why| why.get(name));
     let text = |name: &str| field(name).and_then(Value::as_str).unwrap_or_default();
 
-    matches!(trace.footer.verdict.as_str(), "violation" | "panic").then(|| Failure {
-        // The oldest traces name only the group.
-        rule: Rule::from_id(text("rule")).or_else(|| Rule::from_id(text("oracle"))),
-        defect: Defect::ALL.iter().copied().find(|defect| defect.name() == text("defect")),
-        cause: None,
-        event: field("event").and_then(Value::as_u64).unwrap_or(trace.footer.events),
-        reason: match field("node").and_then(Value::as_u64) {
-            Some(node) if field("message").is_some() => panic_reason(text("message"), node),
-            _ => text("reason").to_owned(),
-        },
-    })
-}
+    let number = |name: &str| field(name).and_then(Value::as_u64);
+    let event = number("event").unwrap_or(trace.footer.events);
 
-fn panic_reason(message: &str, node: u64) -> String {
-    if message.starts_with(HANGS)
-        && let Some(predicate) = message.strip_prefix("it ")
-    {
-        return format!("n{node} {predicate}");
+    match trace.footer.verdict.as_str() {
+        "violation" => Some(Failure {
+            // The oldest traces name only the group.
+            rule: Rule::from_id(text("rule")).or_else(|| Rule::from_id(text("oracle"))),
+            is_hang: false,
+            defect: Defect::ALL.iter().copied().find(|defect| defect.name() == text("defect")),
+            cause: None,
+            event,
+            reason: text("reason").to_owned(),
+        }),
+        "panic" => {
+            let is_hang = field("hang").and_then(Value::as_bool).unwrap_or(false);
+            Some(Failure::of_crash(text("message"), is_hang, number("node").unwrap_or(0), event))
+        }
+        _ => None,
     }
-    format!("n{node} panicked: {}", words::printable(message))
 }
 
 fn describe_setup(schedule: &Schedule) -> String {
@@ -481,12 +474,13 @@ pub fn verdict(verdict: &Verdict) -> String {
                 "VIOLATION of {rule} after event {}{node}, at {}: {}",
                 violation.event,
                 words::instant(violation.at),
-                words::evidence(&violation.reason).replace('\n', " ")
+                violation.reason
             )
         }
-        Verdict::Panic { message, node, event, at } => {
+        Verdict::Panic { message, is_hang, node, event, at } => {
+            let verb = if *is_hang { "hangs" } else { "panicked" };
             format!(
-                "VIOLATION: the system panicked at n{node} in event {event}, at {}: {message}",
+                "VIOLATION: the system {verb} at n{node} in event {event}, at {}: {message}",
                 words::instant(*at)
             )
         }

@@ -1,11 +1,14 @@
 //! Describes the facts of a trace line that are no steps of a node: those of clients, faults, operators
 //! and the servers of the runtime.
 
+use core::mem::discriminant;
+
 use super::{
     actions::{Action, Kind, NO_NODE},
     clients::Clients,
     cluster::NodeNow,
     flaws::Flaw,
+    shape::Form,
     steps,
     tag::Tag,
     words,
@@ -21,7 +24,11 @@ use crate::{
 pub(super) fn describe(fact: &Evidence, clients: &mut Clients<'_>) -> Option<Action> {
     let fault = |n: u64, text: String| {
         let about = Subject { nodes: vec![n], ..Subject::default() };
-        Action { about, ..Action::new(Kind::Fault, Topic::Lifecycle, text) }
+        Action {
+            about,
+            form: Form::Quoted(text.clone()),
+            ..Action::new(Kind::Fault, Topic::Lifecycle, text)
+        }
     };
 
     Some(match fact {
@@ -61,7 +68,8 @@ pub(super) fn describe(fact: &Evidence, clients: &mut Clients<'_>) -> Option<Act
                 .topics
                 .first()
                 .map_or((Kind::Fault, Topic::Lifecycle), |topic| (Kind::Output, *topic));
-            Action { about: (**about).clone(), ..Action::new(kind, topic, text.clone()) }
+            let form = Form::Quoted(text.clone());
+            Action { form, about: (**about).clone(), ..Action::new(kind, topic, text.clone()) }
         }
         Evidence::Decided { process, point, after, text, about } => {
             let sentence = format!("{process} reports {}: {text}", occasion(*after));
@@ -78,26 +86,35 @@ pub(super) fn describe(fact: &Evidence, clients: &mut Clients<'_>) -> Option<Act
             );
             let tag = if is_routine { Tag::Housekeeping } else { Tag::Plain };
             let peer = about.nodes.first().copied().unwrap_or(NO_NODE);
-            Action { peer, tag, about: (**about).clone(), ..action }
+            Action {
+                peer,
+                tag,
+                form: Form::Point(point.name()),
+                about: (**about).clone(),
+                ..action
+            }
         }
         _ => return None,
     })
 }
 
-const fn occasion(prompt: Prompt) -> &'static str {
-    match prompt {
-        Prompt::Start => "at its start",
-        Prompt::Message => "after a message",
-        Prompt::Connection => "after a change of a connection",
-        Prompt::Work => "after work on its disk or state machine",
-        Prompt::TimerOrCall => "after a timer or a call",
-    }
+fn occasion(prompt: Prompt) -> String {
+    let input = match prompt {
+        Prompt::Start => "its start",
+        Prompt::Message { from: Some(peer) } => return format!("after a message from n{peer}"),
+        Prompt::Message { from: None } => "a message from a client",
+        Prompt::Connected => "a new connection",
+        Prompt::Disconnected => "the end of a connection",
+        Prompt::Work => "work on its disk or state machine",
+        Prompt::TimerOrCall => "a timer or a call",
+    };
+    format!("after {input}")
 }
 
 /// Describes a `fact` about the clients or state machines of the named `group`.
 fn in_group(group: &str, fact: &Evidence, clients: &mut Clients<'_>) -> Option<Action> {
     let mut action = if let Evidence::Output { n, output } = fact {
-        let action = steps::output(output);
+        let action = steps::output(output)?;
         Action { node: *n, text: format!("{} in group {group}", action.text), ..action }
     } else {
         // Each group numbers its own calls, so only the subject may name the operation.
@@ -141,6 +158,7 @@ pub(super) fn apply(
 fn operation(op: u64, step: &OperationStep, clients: &mut Clients<'_>) -> Option<Action> {
     let mut action =
         Action { operation: Some(op), ..Action::new(Kind::Client, Topic::Client, String::new()) };
+    action.form = Form::Step(discriminant(step));
     action.about.keys.extend(clients.key(op));
 
     action.text = match step {
@@ -191,6 +209,9 @@ fn operation(op: u64, step: &OperationStep, clients: &mut Clients<'_>) -> Option
         }
         OperationStep::Failed { error, point } => {
             action.tag = Tag::FailedCall(*point);
+            if let Some(point) = point {
+                action.form = Form::Point(point.name());
+            }
             format!("operation {op} fails: {error}")
         }
         OperationStep::Dropped => format!("operation {op} is dropped by its caller"),

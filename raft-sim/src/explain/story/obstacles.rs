@@ -8,7 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
-use super::actions::{NO_NODE, timed_of};
+use super::{
+    actions::{NO_NODE, timed_of},
+    cluster::Role,
+};
 use crate::{
     explain::evidence::{self, Evidence, Obstacle, Obstacles},
     outcome::{Line, WINDOW_START},
@@ -240,7 +243,8 @@ impl Reader {
         if line.n != NO_NODE
             && let Some(view) = line.rest.get("view")
         {
-            let term = if view["role"] == "Leader" { view["term"].as_u64() } else { None };
+            let term =
+                if Role::of_view(view) == Role::Leader { view["term"].as_u64() } else { None };
             self.terms_led.insert(line.n, term);
         }
 

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 
 use super::{
     actions::{Action, Kind, NO_NODE, Narrator},
-    cluster::NodeNow,
+    cluster::{NodeNow, Role},
     flaws::is_majority,
     history::History,
     logs,
     sentences::with_subject,
+    shape,
     tag::Tag,
     words,
 };
@@ -87,7 +88,7 @@ impl Stall {
             .iter()
             .filter(|(n, node)| node.up && !excused.cut_off.contains(n));
         let leader =
-            running.filter(|(_, node)| node.role == "Leader").max_by_key(|(_, node)| node.term);
+            running.filter(|(_, node)| node.role == Role::Leader).max_by_key(|(_, node)| node.term);
 
         // Leave out the first half of that time, in which earlier events still have effects.
         let since = start + actions.last()?.at.saturating_sub(start) / 2;
@@ -106,22 +107,20 @@ impl Stall {
 
     /// Lists what the nodes kept doing from `since` on, with the last example of each action.
     pub(super) fn loops(&self, actions: &[Action], since: Ns) -> Vec<String> {
-        let mut seen: BTreeMap<LoopKey, Repetitions<'_>> = BTreeMap::new();
-        for action in actions.iter().filter(|action| action.at >= since) {
-            if !self.is_relevant(action) {
-                continue;
+        let rank = |n: u64| self.nodes.iter().position(|node| *node == n).unwrap_or(usize::MAX);
+        let peer = |action: &Action| if self.nodes.len() == 2 { action.peer } else { NO_NODE };
+        let recent = actions.iter().filter(|action| action.at >= since && self.is_relevant(action));
+        let mut loops = shape::group(recent, |&action| (action.node, peer(action), action.shape()));
+        loops.sort_by_key(|all| (rank(all[0].node), peer(all[0])));
+
+        let describe = |all: &Vec<&Action>| {
+            let sentence = with_subject(all[all.len() - 1]);
+            match all.len() {
+                1 => format!("once: {sentence}"),
+                count => format!("{count} times, most recently: {sentence}"),
             }
-
-            let rank = self.nodes.iter().position(|n| *n == action.node).unwrap_or(usize::MAX);
-            let peer = if self.nodes.len() == 2 { action.peer } else { NO_NODE };
-            let key = LoopKey { rank, peer, shape: action.shape() };
-            let repetitions = seen.entry(key).or_insert(Repetitions { count: 0, last: action });
-            repetitions.count += 1;
-            repetitions.last = action;
-        }
-
-        let mut lines: Vec<String> =
-            seen.values().take(LOOPS_MAX).map(Repetitions::describe).collect();
+        };
+        let mut lines: Vec<String> = loops.iter().take(LOOPS_MAX).map(describe).collect();
 
         let sends = |n: u64| {
             actions
@@ -162,30 +161,6 @@ impl Stall {
             | Kind::Truncate
             | Kind::Delayed => is_own,
             _ => false,
-        }
-    }
-}
-
-/// The properties that the repetitions of an action share. Loops are listed in this order.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct LoopKey {
-    /// The position of the acting node in [`Stall::nodes`].
-    rank: usize,
-    peer: u64,
-    shape: String,
-}
-
-struct Repetitions<'a> {
-    count: u64,
-    last: &'a Action,
-}
-
-impl Repetitions<'_> {
-    fn describe(&self) -> String {
-        let sentence = with_subject(self.last);
-        match self.count {
-            1 => format!("once: {sentence}"),
-            count => format!("{count} times, most recently: {sentence}"),
         }
     }
 }
@@ -393,7 +368,11 @@ fn leaderless(narrator: &Narrator<'_>, actions: &[Action], excused: &Excused) ->
 
     let has_role = |n: u64, role: Meaning| known.meaning(n, Field::Membership) == role;
     let claim = |n: u64, node: &NodeNow| {
-        (logs::last_position(&node.log), node.role != "Follower", !has_role(n, Meaning::Witness))
+        (
+            logs::last_position(&node.log),
+            node.role != Role::Follower,
+            !has_role(n, Meaning::Witness),
+        )
     };
     // Among equals, a voter had to win.
     let (&n, best) =
@@ -414,7 +393,7 @@ fn leaderless(narrator: &Narrator<'_>, actions: &[Action], excused: &Excused) ->
 fn election_state(narrator: &Narrator<'_>, n: u64, node: &NodeNow) -> Vec<String> {
     let mut words = unusual(narrator, n);
     words.push(narrator.known.field(n, Field::Membership).to_owned());
-    words.push(if node.role == "Follower" { "waits" } else { "campaigns" }.to_owned());
+    words.push(if node.role == Role::Follower { "waits" } else { "campaigns" }.to_owned());
     words
 }
 
@@ -433,7 +412,7 @@ fn election_obstacle(
 
     if is_voter && !known.counts_itself(n) {
         "leaves"
-    } else if node.role == "Follower" && has_unapplied_terms(node, actions) {
+    } else if node.role == Role::Follower && has_unapplied_terms(node, actions) {
         "unapplied terms"
     } else if narrator.cluster.nodes.iter().any(ignores_term) {
         "ignored term"

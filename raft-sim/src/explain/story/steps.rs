@@ -1,12 +1,17 @@
 //! Describes the inputs and outputs of a node that are neither messages nor log entries.
 
+use core::mem::discriminant;
+
+use raft_core::Note;
+
 use super::{
     actions::{Action, Kind},
+    shape::Form,
     tag::Tag,
     words::{count, entries, time},
 };
 use crate::explain::evidence::{
-    NodeInput, NodeOutput, Topic, plain,
+    NodeInput, NodeOutput, Topic,
     steps::{Delivery, Snapshot},
 };
 
@@ -71,12 +76,18 @@ pub(super) fn input(input: &NodeInput) -> Action {
     };
 
     let tag = if *input == NodeInput::SnapshotTaken { Tag::Housekeeping } else { Tag::Plain };
-    Action { tag, ..Action::new(Kind::Input, topic, text) }
+    Action { tag, form: Form::Input(discriminant(input)), ..Action::new(Kind::Input, topic, text) }
 }
 
-pub(super) fn output(output: &NodeOutput) -> Action {
-    let (topic, text) = sentence(output);
-    let mut action = Action::new(Kind::Output, topic, text);
+/// Describes `output`, unless it is a note on something that other actions show.
+pub(super) fn output(output: &NodeOutput) -> Option<Action> {
+    let (topic, text) = sentence(output)?;
+    let form = match output {
+        NodeOutput::Note(note) => Form::Note(discriminant(note)),
+        NodeOutput::Files(_) => Form::Quoted(text.clone()),
+        _ => Form::Output(discriminant(output)),
+    };
+    let mut action = Action { form, ..Action::new(Kind::Output, topic, text) };
 
     action.tag = match *output {
         NodeOutput::Rejected { .. } => Tag::Rejection,
@@ -108,14 +119,40 @@ pub(super) fn output(output: &NodeOutput) -> Action {
         }
         _ => {}
     }
-    action
+    Some(action)
 }
 
-fn sentence(output: &NodeOutput) -> (Topic, String) {
+fn reason(note: Note) -> Option<(Topic, String)> {
+    let refuses = |candidate, why: &str| {
+        (Topic::Election, format!("refuses its vote to {candidate}, because {why}"))
+    };
+    Some(match note {
+        Note::AlreadyVoted { candidate, holder } => {
+            refuses(candidate, &format!("it has voted for {holder}"))
+        }
+        Note::LogBehind { candidate, .. } => refuses(candidate, "it finds its own log newer"),
+        Note::LeaderAlive { candidate } => refuses(candidate, "it believes that a leader is alive"),
+        Note::QuorumLost { term } => {
+            (Topic::Election, format!("finds that no quorum has responded in time in term {term}"))
+        }
+        Note::SnapshotJudged { index, taken: false } => (
+            Topic::Snapshot,
+            format!("decides that it does not need the snapshot at index {index}"),
+        ),
+        Note::TermsFull { runs } => (
+            Topic::Replication,
+            format!("accepts no entries of a new term, because its log has {runs} terms"),
+        ),
+        _ => return None,
+    })
+}
+
+fn sentence(output: &NodeOutput) -> Option<(Topic, String)> {
     let because =
         |why: &Option<String>| why.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
 
-    match output {
+    Some(match output {
+        NodeOutput::Note(note) => reason(*note)?,
         NodeOutput::Rejected { why } => (Topic::Membership, format!("rejects it ({why})")),
         NodeOutput::SnapshotStored { index, keeps_log } => {
             let log = if *keeps_log { "keeping" } else { "discarding" };
@@ -172,10 +209,7 @@ fn sentence(output: &NodeOutput) -> (Topic, String) {
             let session = session.map(|id| format!(" in session {id}")).unwrap_or_default();
             (
                 Topic::Session,
-                format!(
-                    "executes operation {op}, {}, at index {index}{session}",
-                    plain::json(command)
-                ),
+                format!("executes operation {op}, {command}, at index {index}{session}"),
             )
         }
         NodeOutput::Notified { ended: Some(session), index } => {
@@ -191,7 +225,7 @@ fn sentence(output: &NodeOutput) -> (Topic, String) {
         NodeOutput::Unsynced { when, changes: None } => {
             (Topic::Files, format!("has synced all its files {when}"))
         }
-    }
+    })
 }
 
 fn describe(Snapshot { index, contents }: &Snapshot) -> String {

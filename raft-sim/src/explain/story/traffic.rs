@@ -37,10 +37,7 @@ impl Link {
         from_event(&self.arrived, sent.position).iter().find(|arrival| {
             match arrival.message.id.zip(sent.message.id) {
                 Some((arrived_id, sent_id)) => arrived_id == sent_id,
-                None => {
-                    arrival.message.term == sent.message.term
-                        && arrival.message.text == sent.message.text
-                }
+                None => arrival.message == sent.message,
             }
         })
     }

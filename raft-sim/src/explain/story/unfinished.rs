@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 
 use super::{
     actions::{Action, Kind},
+    cluster::Role,
     flaws::is_majority,
-    history::{Dated, History, Role},
+    history::{Dated, History},
     requests,
     traffic::Transit,
     words,

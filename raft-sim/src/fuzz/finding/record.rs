@@ -15,6 +15,8 @@ use crate::{
 pub struct Finding {
     /// The fingerprint that these failures share.
     pub fingerprint: Fingerprint,
+    /// The fingerprint of the rule and the defect, without the step that has led to them.
+    pub symptom: Fingerprint,
     /// The violated invariant, or the panic or hang.
     pub cause: Cause,
     /// A one-sentence description of the first failure, which is that of a corpus schedule or of

@@ -50,6 +50,7 @@ pub(in crate::fuzz) fn confirm(
     let seeds = Vec::from_iter(seed);
     let finding = Finding {
         fingerprint: failure.fingerprint,
+        symptom: failure.symptom,
         cause: failure.cause.clone(),
         reason: failure.reason.clone(),
         event: failure.event,

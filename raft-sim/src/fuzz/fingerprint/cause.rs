@@ -72,7 +72,7 @@ pub(super) fn forbidden_step(violation: &Violation, trace: &[Line]) -> Option<Ve
 }
 
 /// Returns the defect and the cause that the oracle has stated.
-fn stated(violation: &Violation) -> Signature {
+pub(super) fn stated(violation: &Violation) -> Signature {
     let mut defect = violation.defect;
     let mut twin_rule = None;
     // A real restart reports a corrupt file under one rule, and a trial restart under another.

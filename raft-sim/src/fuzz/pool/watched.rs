@@ -17,7 +17,7 @@ use crate::{
     fuzz::guard::{self, Crash},
     outcome::{RunOptions, RunOutcome},
     schedule::Schedule,
-    system::{HANGS, System, cut_short},
+    system::{System, cut_short},
     world::observe::{self, Place},
 };
 
@@ -51,7 +51,7 @@ impl StallTimer {
     /// Describes the hang of a run that has made no progress for `waited`.
     pub(super) fn crash(&self, waited: Duration) -> Crash {
         let (event, at_ns, node) = self.last_position.unwrap_or_default();
-        let message = format!("{HANGS}: no event ended for {} s", waited.as_secs());
+        let message = format!("a step has not returned for {} s", waited.as_secs());
         Crash { message, node, event, at_ns, ..Crash::default() }
     }
 }
@@ -86,7 +86,7 @@ pub(crate) fn execute(system: &System, schedule: &Schedule, options: &RunOptions
     });
     result.unwrap_or_else(|hang| {
         let Hang { crash, place } = *hang;
-        let outcome = Box::new(cut_short(&place, crash.message.clone()));
+        let outcome = Box::new(cut_short(&place, crash.message.clone(), crash.hangs()));
         WatchedRun { outcome, crash: Some(crash) }
     })
 }
@@ -136,8 +136,9 @@ pub(crate) fn traced_again(
     let options = RunOptions { trace: true, ..options.clone() };
     let known = (crash.event, crash.at_ns, crash.node);
     let work = move || guard::guarded(|| Box::new(system.run(&schedule, &options)));
-    wait_for(Some(known), work)
-        .unwrap_or_else(|hang| Box::new(cut_short(&hang.place, crash.message.clone())))
+    wait_for(Some(known), work).unwrap_or_else(|hang| {
+        Box::new(cut_short(&hang.place, crash.message.clone(), crash.hangs()))
+    })
 }
 
 /// Calls `work`, which runs a system, on a new thread and waits for its result.

@@ -17,10 +17,11 @@ use crate::{
     random::token::{self, SeedArgument, SeedToken},
 };
 
-/// One finding. Older reports lack `rule`, `beside` and `also`.
+/// One finding. Older reports lack `symptom`, `rule`, `beside` and `also`.
 #[derive(Serialize, Deserialize)]
 pub(super) struct FindingEntry {
     fingerprint: Fingerprint,
+    symptom: Option<Fingerprint>,
     oracle: String,
     rule: Option<String>,
     panic: Option<SourceLine>,
@@ -66,6 +67,7 @@ impl FindingEntry {
     fn of(found: &Finding, all: &Findings, program: &str) -> Self {
         Self {
             fingerprint: found.fingerprint,
+            symptom: Some(found.symptom),
             oracle: found.cause.group_id().to_owned(),
             rule: Some(found.rule_id().to_owned()),
             panic: match &found.cause {
@@ -99,6 +101,7 @@ impl FindingEntry {
         let fingerprint = self.fingerprint;
         findings.add(Finding {
             fingerprint,
+            symptom: self.symptom.unwrap_or(fingerprint),
             cause: self.cause()?,
             token: self.token.as_deref().map(seed_token).transpose()?,
             reason: self.reason,
@@ -115,7 +118,7 @@ impl FindingEntry {
         if let Some(shrunk) = self.shrunk {
             findings.add_shrunk(fingerprint, shrunk);
             // Only a shrunk finding was probed for related ones. Recording the empty list of any
-            // other finding would allow it to be grouped by its message.
+            // other finding would allow it to be grouped by its symptom.
             if let Some(beside) = self.beside {
                 findings.add_beside(fingerprint, beside);
             }

@@ -54,7 +54,7 @@ pub(super) fn handle(
         }
         Handling::Duplicate if flights.len() + selected.len() > FLIGHTS_MAX => {
             let why = format!("more than {FLIGHTS_MAX} messages would be in flight");
-            return Err(Halt::Failed(why));
+            return Err(Halt::from(why));
         }
         Handling::Duplicate => flights.extend(selected.iter().map(QueuedMessage::duplicate)),
         Handling::Drop | Handling::Deliver => {
@@ -134,7 +134,7 @@ pub fn stabilize<R: Runner>(runner: &mut R, nodes: &[u64], is_lost: Losses<'_, R
             return Ok(());
         }
     }
-    Err(Halt::Failed(format!("the nodes are still busy after {rounds} writes and messages")))
+    Err(Halt::from(format!("the nodes are still busy after {rounds} writes and messages")))
 }
 
 /// Counts `message` if it rejects an append, and returns whether it is one too many on its link.

@@ -16,6 +16,7 @@ pub use self::{
     time::{expire, run_for},
 };
 use super::step::{Action, Step};
+use crate::Error;
 
 /// The reason why a command did not complete.
 #[derive(Debug)]
@@ -25,15 +26,30 @@ pub enum Halt {
     /// The command does not apply now, for example because it selects no message or write. The
     /// following commands can still run.
     NoMatch(String),
-    /// The command cannot be performed.
-    Failed(String),
+    /// The command cannot be performed, or the test runner has seen a violation.
+    Failed(Error),
     /// Only the test runner can do what this phrase describes.
     Unsimulated(&'static str),
 }
 
 impl From<String> for Halt {
     fn from(why: String) -> Self {
-        Self::Failed(why)
+        Self::Failed(why.into())
+    }
+}
+
+impl From<Error> for Halt {
+    fn from(error: Error) -> Self {
+        Self::Failed(error)
+    }
+}
+
+impl From<Halt> for Error {
+    fn from(halt: Halt) -> Self {
+        match halt {
+            Halt::Failed(error) => error,
+            other => other.to_string().into(),
+        }
     }
 }
 
@@ -41,7 +57,8 @@ impl fmt::Display for Halt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Over => f.write_str("a rule was violated"),
-            Self::NoMatch(why) | Self::Failed(why) => f.write_str(why),
+            Self::NoMatch(why) => f.write_str(why),
+            Self::Failed(error) => error.fmt(f),
             Self::Unsimulated(what) => {
                 write!(f, "only the test runner of raft-core supports {what}")
             }
@@ -245,9 +262,9 @@ pub fn perform<R: Runner>(runner: &mut R, step: &Step) -> PlayResult {
             writes.into_iter().try_for_each(|write| runner.complete_write(*node, write))
         }
         Step::Log { nodes, upto } => print_logs(runner, nodes, *upto),
-        Step::Act(Action::Restart { node, .. }) if runner.is_running(*node) => Err(Halt::Failed(
-            format!("n{node} is running; stop it with `power-loss n{node}` first"),
-        )),
+        Step::Act(Action::Restart { node, .. }) if runner.is_running(*node) => {
+            Err(Halt::from(format!("n{node} is running; stop it with `power-loss n{node}` first")))
+        }
         Step::Act(action) => runner.act(action),
     }
 }

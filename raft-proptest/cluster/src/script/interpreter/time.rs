@@ -26,7 +26,7 @@ pub fn expire(runner: &mut impl Runner, id: u64, timeout: Timeout) -> PlayResult
     }
 
     let expected = if timeout == Timeout::Election { "an election" } else { "a round of appends" };
-    Err(Halt::Failed(format!("n{id} did not start {expected} in {ticks} ticks")))
+    Err(Halt::from(format!("n{id} did not start {expected} in {ticks} ticks")))
 }
 
 fn has_fired(timeout: Timeout, before: NodeState, after: NodeState) -> bool {
@@ -92,7 +92,7 @@ pub fn run_for(runner: &mut impl Runner, nanos: u64, nodes: &[u64]) -> PlayResul
 }
 
 fn too_long(ticks: usize) -> Halt {
-    Halt::Failed(format!(
+    Halt::from(format!(
         "the nodes still have deadlines after {ticks} ticks; use a shorter duration"
     ))
 }
@@ -131,5 +131,5 @@ pub(super) fn elect<R: Runner>(
             return Ok(());
         }
     }
-    Err(Halt::Failed(format!("n{id} did not become leader in {ELECTIONS_MAX} elections")))
+    Err(Halt::from(format!("n{id} did not become leader in {ELECTIONS_MAX} elections")))
 }

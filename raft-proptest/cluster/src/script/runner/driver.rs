@@ -7,6 +7,7 @@ use raft_core::{
 use raft_json::Value;
 
 use super::world::World;
+use crate::Error;
 use crate::{
     Parcel,
     script::{
@@ -18,7 +19,7 @@ use crate::{
 impl World {
     /// Completes and acknowledges a write of `id`, unless an automatic disk has done so together
     /// with a newer write.
-    pub(super) fn sync(&mut self, id: u64, ack: PersistAck) -> Result<(), String> {
+    pub(super) fn sync(&mut self, id: u64, ack: PersistAck) -> Result<(), Error> {
         let disk = &mut self.cluster.server_mut(id)?.disk;
         let Some(nth) = disk.in_flight().position(|pending| pending == ack) else { return Ok(()) };
 
@@ -27,13 +28,13 @@ impl World {
         self.step(id, Input::Persisted(ack))
     }
 
-    pub(super) fn fail_write(&mut self, id: u64, nth: usize) -> Result<(), String> {
-        let writes = select_writes(self, id, Some(nth)).map_err(|halt| halt.to_string())?;
+    pub(super) fn fail_write(&mut self, id: u64, nth: usize) -> Result<(), Error> {
+        let writes = select_writes(self, id, Some(nth))?;
         writes.into_iter().try_for_each(|ack| self.step(id, Input::PersistFailed(ack)))
     }
 
     /// Repeats the last acknowledgement of `id`, with another value in `field` if there is one.
-    pub(super) fn wrong_ack(&mut self, id: u64, field: Option<&str>) -> Result<(), String> {
+    pub(super) fn wrong_ack(&mut self, id: u64, field: Option<&str>) -> Result<(), Error> {
         let newest = self.memo(id).last_ack;
         let newest =
             newest.ok_or(format!("no write of n{id} was acknowledged yet; `sync` it first"))?;
@@ -54,7 +55,7 @@ impl World {
         })
     }
 
-    pub(super) fn answer(&mut self, id: u64, answer: &Answer) -> Result<(), String> {
+    pub(super) fn answer(&mut self, id: u64, answer: &Answer) -> Result<(), Error> {
         let request = if answer.is_older {
             self.cluster.server(id)?;
             let older = self.memo(id).older_fetch;
@@ -77,7 +78,7 @@ impl World {
     }
 
     /// Completes the oldest snapshot that `id` is taking, or reports that it `fails`.
-    pub(super) fn take(&mut self, id: u64, fails: bool) -> Result<(), String> {
+    pub(super) fn take(&mut self, id: u64, fails: bool) -> Result<(), Error> {
         let server = self.cluster.server_mut(id)?;
         let report = if fails {
             server.takes.pop_front().map(|(request, _)| Input::SnapshotFailed(request))
@@ -87,14 +88,14 @@ impl World {
         self.step(id, report.ok_or(format!("n{id} has no pending request to take a snapshot"))?)
     }
 
-    pub(super) fn repeat_take(&mut self, id: u64, is_older: bool) -> Result<(), String> {
+    pub(super) fn repeat_take(&mut self, id: u64, is_older: bool) -> Result<(), Error> {
         let memo = self.memo(id);
         let request = if is_older { memo.older_take } else { memo.last_take };
         let request = request.ok_or(format!("n{id} has no earlier request to take a snapshot"))?;
         self.step(id, Input::SnapshotTaken(SnapshotTaken { id: request, digest: 0, size_bytes: 0 }))
     }
 
-    pub(super) fn repeat_ship(&mut self, id: u64, is_older: bool) -> Result<(), String> {
+    pub(super) fn repeat_ship(&mut self, id: u64, is_older: bool) -> Result<(), Error> {
         let memo = self.memo(id);
         let request = if is_older { memo.older_ship } else { memo.last_ship };
         let request = request.ok_or(format!("n{id} has no earlier request to send a snapshot"))?;
@@ -107,14 +108,14 @@ impl World {
         from: u64,
         to: u64,
         outcome: Shipping,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let is_on_link = |parcel: &Parcel| parcel.from == from && parcel.send.to.0 == to;
         let at = self.cluster.parcels.iter().rposition(is_on_link);
         self.ship(at.ok_or(format!("no snapshot is in flight from n{from} to n{to}"))?, outcome)
     }
 
     /// Ends the snapshot transfer at position `at`.
-    pub(super) fn ship(&mut self, at: usize, outcome: Shipping) -> Result<(), String> {
+    pub(super) fn ship(&mut self, at: usize, outcome: Shipping) -> Result<(), Error> {
         let parcel = self.cluster.parcels.remove(at);
         let from = parcel.from;
         let id = parcel.send.id;
@@ -133,7 +134,7 @@ impl World {
     }
 
     /// Reports a snapshot that is in transit to its receiver as staged, unless the receiver is down.
-    fn deliver_snapshot(&mut self, parcel: Parcel) -> Result<(), String> {
+    fn deliver_snapshot(&mut self, parcel: Parcel) -> Result<(), Error> {
         let to = parcel.send.to.0;
         let stage = self.cluster.next_stage();
         if !self.cluster.server(to)?.up {
@@ -151,7 +152,7 @@ impl World {
         from: NodeId,
         term: Term,
         meta: &SnapshotMeta,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let stage = self.cluster.next_stage();
         let origin = self.node(id)?.origin();
         let received =

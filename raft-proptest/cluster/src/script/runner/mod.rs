@@ -20,6 +20,7 @@ use super::{
     scenario::Command,
     step::{Action, Shipping, Step, TestAction},
 };
+use crate::Error;
 use crate::{Flight, Parcel};
 
 const SIMULATOR_ONLY: &str = "only the simulator has this command or one of its arguments";
@@ -31,7 +32,7 @@ pub(super) fn play(commands: &[Command]) -> Transcript {
 
     for block in commands.chunk_by(|command, next| command.block == next.block) {
         let failure = block.iter().find_map(|command| {
-            world.perform(command).err().map(|halt| command.failure(halt.to_string()))
+            world.perform(command).err().map(|halt| command.failure(halt.into()))
         });
         outputs.push(world.take_lines().iter().map(|line| line.trim_end().to_owned()).collect());
         if failure.is_some() {
@@ -44,7 +45,7 @@ pub(super) fn play(commands: &[Command]) -> Transcript {
 impl World {
     fn perform(&mut self, command: &Command) -> PlayResult {
         if command.needs_simulator() {
-            return Err(Halt::Failed(SIMULATOR_ONLY.to_owned()));
+            return Err(SIMULATOR_ONLY.to_owned().into());
         }
 
         if matches!(command.step, Step::Elect { .. }) {
@@ -58,7 +59,7 @@ impl World {
         Ok(self.cluster.check_logs()?)
     }
 
-    fn perform_action(&mut self, action: &Action) -> Result<(), String> {
+    fn perform_action(&mut self, action: &Action) -> Result<(), Error> {
         match action {
             Action::Start(setup) => self.create(setup),
             Action::Drive { nodes, speeds } => self.drive(nodes, *speeds),
@@ -93,7 +94,7 @@ impl World {
                 Ok(())
             }
             Action::Ignore(id) => {
-                self.cluster.safety.ignored.insert(format!("inv:{id}"));
+                self.cluster.safety.ignored.insert(id.clone());
                 Ok(())
             }
             Action::Test(action) => self.perform_test_action(action),
@@ -102,11 +103,11 @@ impl World {
             | Action::Leaders
             | Action::Converge
             | Action::Fault { .. }
-            | Action::Call { .. } => Err(SIMULATOR_ONLY.to_owned()),
+            | Action::Call { .. } => Err(SIMULATOR_ONLY.to_owned().into()),
         }
     }
 
-    fn perform_test_action(&mut self, action: &TestAction) -> Result<(), String> {
+    fn perform_test_action(&mut self, action: &TestAction) -> Result<(), Error> {
         match action {
             TestAction::Forge { to, envelope, times } => {
                 (0..*times).try_for_each(|_| self.receive(*to, (**envelope).clone()))

@@ -12,13 +12,14 @@ use raft_core::{
 };
 
 use super::world::World;
+use crate::Error;
 use crate::script::{
     step::{Fields, Proposals, Reads},
     words::set_fields,
 };
 
 impl World {
-    pub(super) fn propose(&mut self, id: u64, proposals: &Proposals) -> Result<(), String> {
+    pub(super) fn propose(&mut self, id: u64, proposals: &Proposals) -> Result<(), Error> {
         let Proposals { contents, size, priority, deadline, label, .. } = proposals;
         let mut payloads: Vec<Bytes> = contents.iter().cloned().map(Bytes::from).collect();
         if let Some(size) = *size {
@@ -42,7 +43,7 @@ impl World {
         self.drain(id)
     }
 
-    pub(super) fn read(&mut self, id: u64, reads: Reads) -> Result<(), String> {
+    pub(super) fn read(&mut self, id: u64, reads: Reads) -> Result<(), Error> {
         let request = ReadRequest {
             level: reads.level.unwrap_or(ReadLevel::Linearizable),
             min_index: reads.min_index.unwrap_or(LogIndex::ZERO),
@@ -63,7 +64,7 @@ impl World {
     }
 
     /// Converts a time from now, if there is one, into an instant on the clock of node `id`.
-    fn instant_after(&self, id: u64, nanos: Option<u64>) -> Result<Option<Instant>, String> {
+    fn instant_after(&self, id: u64, nanos: Option<u64>) -> Result<Option<Instant>, Error> {
         let now = self.cluster.clock(id)?;
         Ok(nanos.map(|nanos| now.plus(nanos)))
     }
@@ -74,7 +75,7 @@ impl World {
         id: u64,
         request: Input,
         settings: &Fields,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         match request {
             Input::ChangeConfig(change) => self.change(id, *change, settings),
             Input::TransferLeader(request) => {
@@ -106,7 +107,7 @@ impl World {
         id: u64,
         name: &str,
         call: impl FnOnce(&mut Node, Instant) -> Result<T, E>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         self.call(id, name, call)?;
         self.drain(id)
     }
@@ -118,7 +119,7 @@ impl World {
         id: u64,
         name: &str,
         call: impl FnOnce(&mut Node, Instant) -> Result<OperationTicket, E>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         if let Some(ticket) = self.call(id, name, call)? {
             self.issue(id, Issued::Operation(ticket), None)?;
         }
@@ -130,7 +131,7 @@ impl World {
         id: u64,
         mut change: ConfigChange,
         settings: &Fields,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         if let ConfigAction::SetSettings(values) = &mut change.action {
             *values = self.node(id)?.options().settings();
             set_fields(values, settings)?;
@@ -150,7 +151,7 @@ impl World {
         id: u64,
         mut bootstrap: Bootstrap,
         lists_lives: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         if lists_lives {
             bootstrap.configuration = self.with_incarnations(&bootstrap.configuration)?;
         }
@@ -173,7 +174,7 @@ impl World {
         id: u64,
         index: LogIndex,
         digest: Option<u64>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let stored = self.cluster.server(id)?.disk.entry(index).map(|(_, entry)| entry.digest());
         let digest = digest.or(stored).unwrap_or(0);
         self.operate(id, "skip", |node, now| node.skip_entry(now, index, digest))

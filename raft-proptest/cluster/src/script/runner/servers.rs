@@ -5,6 +5,7 @@ use raft_core::{
 };
 
 use super::world::{Line, World, fresh_disk};
+use crate::Error;
 use crate::{
     Image, Server,
     script::{
@@ -14,7 +15,7 @@ use crate::{
 };
 
 impl World {
-    pub(super) fn create(&mut self, setup: &Setup) -> Result<(), String> {
+    pub(super) fn create(&mut self, setup: &Setup) -> Result<(), Error> {
         for id in setup.configuration.members() {
             self.add(id.0, setup.configuration.clone(), setup.options.clone())?;
         }
@@ -31,7 +32,7 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn drive(&mut self, nodes: &[u64], speeds: Speeds) -> Result<(), String> {
+    pub(super) fn drive(&mut self, nodes: &[u64], speeds: Speeds) -> Result<(), Error> {
         for &id in nodes {
             set_speeds(self.cluster.server_mut(id)?, speeds);
             self.resume_applying(id)?;
@@ -41,7 +42,7 @@ impl World {
 
     /// Completes the work that has waited for the state machine of `id`, unless that state machine is
     /// still slow or has failed.
-    fn resume_applying(&mut self, id: u64) -> Result<(), String> {
+    fn resume_applying(&mut self, id: u64) -> Result<(), Error> {
         let server = self.cluster.server(id)?;
         let last = match server.lane.back() {
             Some(Output::Apply(apply)) => apply.last(),
@@ -58,7 +59,7 @@ impl World {
         self.step(id, Input::Applied(last))
     }
 
-    pub(super) fn boot_with(&mut self, id: u64, changes: &BootChanges) -> Result<(), String> {
+    pub(super) fn boot_with(&mut self, id: u64, changes: &BootChanges) -> Result<(), Error> {
         self.cluster.forget_disk(id);
         if changes.is_wiped {
             self.memo(id).last_ack = None;
@@ -103,12 +104,12 @@ impl World {
         })
     }
 
-    pub(super) fn restart(&mut self, id: u64, options: &OptionChanges) -> Result<(), String> {
+    pub(super) fn restart(&mut self, id: u64, options: &OptionChanges) -> Result<(), Error> {
         options.apply(&mut self.cluster.server_mut(id)?.options)?;
         self.start(id, |_| ())
     }
 
-    fn start(&mut self, id: u64, change: impl FnOnce(&mut BootState)) -> Result<(), String> {
+    fn start(&mut self, id: u64, change: impl FnOnce(&mut BootState)) -> Result<(), Error> {
         if self.boot(id, change)? {
             let disk = &self.cluster.server(id)?.disk;
             let text =
@@ -120,7 +121,7 @@ impl World {
     }
 
     /// Stops server `id`. The first `keep` of its pending writes survive.
-    pub(super) fn lose_power(&mut self, id: u64, keep: u64) -> Result<(), String> {
+    pub(super) fn lose_power(&mut self, id: u64, keep: u64) -> Result<(), Error> {
         self.node(id)?;
 
         let kept = usize::try_from(keep).unwrap_or(usize::MAX);

@@ -9,6 +9,7 @@ use std::{collections::BTreeSet, fmt::Display};
 use raft_core::{Envelope, Input, Instant, Issued, Message, Node, Output, ReadRequest, Role};
 
 use super::world::{Line, World};
+use crate::Error;
 use crate::{invariants::check_commit_is_durable, script::print};
 
 /// The maximum number of polling rounds after one input. A node that exceeds it is assumed to be in
@@ -17,13 +18,13 @@ const WORK_MAX: usize = 10_000;
 
 impl World {
     /// Delivers `input` to node `id`, then prints and executes all resulting outputs.
-    pub(super) fn step(&mut self, id: u64, input: Input) -> Result<(), String> {
+    pub(super) fn step(&mut self, id: u64, input: Input) -> Result<(), Error> {
         self.step_only(id, input)?;
         self.drain(id)
     }
 
     /// Delivers `input` to node `id` and prints the result, without polling the node.
-    pub(super) fn step_only(&mut self, id: u64, input: Input) -> Result<(), String> {
+    pub(super) fn step_only(&mut self, id: u64, input: Input) -> Result<(), Error> {
         let input_name = print::input(&input)?;
         self.node(id)?;
         match self.cluster.step_only(id, input)? {
@@ -40,7 +41,7 @@ impl World {
         id: u64,
         input_name: &str,
         method: impl FnOnce(&mut Node, Instant) -> Result<T, E>,
-    ) -> Result<Option<T>, String> {
+    ) -> Result<Option<T>, Error> {
         self.node(id)?;
         match self.cluster.call(id, method)? {
             Ok(value) => Ok(Some(value)),
@@ -58,7 +59,7 @@ impl World {
         id: u64,
         issued: Issued,
         read: Option<ReadRequest>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         self.cluster.track(id, issued, read)?;
         self.print_issued(id, issued);
         Ok(())
@@ -78,7 +79,7 @@ impl World {
     }
 
     /// Polls node `id` until it has no more outputs, printing and executing each output.
-    pub(super) fn drain(&mut self, id: u64) -> Result<(), String> {
+    pub(super) fn drain(&mut self, id: u64) -> Result<(), Error> {
         for _ in 0..WORK_MAX {
             let server = self.cluster.server_mut(id)?;
             if !server.up {
@@ -96,12 +97,12 @@ impl World {
             }
         }
 
-        Err(format!("n{id} still emits outputs after {WORK_MAX} rounds of polling"))
+        Err(format!("n{id} still emits outputs after {WORK_MAX} rounds of polling").into())
     }
 
     /// Prints a batch of outputs: first notes, then role changes, then the commit index, then the
     /// other outputs in order. Identical messages to several receivers share one line.
-    fn print_batch(&mut self, id: u64, batch: &[Output]) -> Result<(), String> {
+    fn print_batch(&mut self, id: u64, batch: &[Output]) -> Result<(), Error> {
         for output in batch.iter().filter(|output| matches!(output, Output::Note(_))) {
             self.print_output(id, output)?;
         }
@@ -131,7 +132,7 @@ impl World {
         Ok(())
     }
 
-    fn print_output(&mut self, id: u64, output: &Output) -> Result<(), String> {
+    fn print_output(&mut self, id: u64, output: &Output) -> Result<(), Error> {
         if let Some((kind, text)) = print::output(output)? {
             self.print_line(Line { kind, text: format!("n{id} {text}") });
         }
@@ -139,7 +140,7 @@ impl World {
     }
 
     /// Prints `message` with all receivers to which `batch` sends it.
-    fn print_send(&mut self, id: u64, message: &str, batch: &[Output]) -> Result<(), String> {
+    fn print_send(&mut self, id: u64, message: &str, batch: &[Output]) -> Result<(), Error> {
         let mut receivers = Vec::new();
         for output in batch {
             if let Output::Send(envelope) = output
@@ -154,7 +155,7 @@ impl World {
         Ok(())
     }
 
-    fn print_commit(&mut self, id: u64) -> Result<(), String> {
+    fn print_commit(&mut self, id: u64) -> Result<(), Error> {
         let commit = self.node(id)?.commit();
         let memo = self.memo(id);
         if memo.printed_commit == commit {
@@ -171,7 +172,7 @@ impl World {
     }
 
     /// Executes one output as a driver would, and reports any immediate completions to the node.
-    fn execute(&mut self, id: u64, output: Output) -> Result<(), String> {
+    fn execute(&mut self, id: u64, output: Output) -> Result<(), Error> {
         if let Output::Persist(write) = &output
             && self.node(id)?.role() == Role::Leader
         {
@@ -202,7 +203,7 @@ impl World {
     }
 
     /// Delivers a message to node `to`, or drops the message if that node is down.
-    pub(super) fn receive(&mut self, to: u64, envelope: Envelope) -> Result<(), String> {
+    pub(super) fn receive(&mut self, to: u64, envelope: Envelope) -> Result<(), Error> {
         if !self.cluster.server(to)?.up {
             let text = format!("n{to} is down: {} lost", envelope.message.name());
             self.print_line(Line { kind: "send", text });

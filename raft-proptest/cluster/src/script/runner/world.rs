@@ -9,6 +9,7 @@ use raft_core::{
     ReadEntries, Role, SnapshotId,
 };
 
+use crate::Error;
 use crate::{Checks, Cluster, Contents, Disk, Server, hard_state};
 
 /// A script's notes on one server, which it needs to print changes and to repeat old reports.
@@ -97,10 +98,10 @@ impl World {
     }
 
     /// Returns node `id`, or an error if its server is unknown or down.
-    pub(super) fn node(&self, id: u64) -> Result<&Node, String> {
+    pub(super) fn node(&self, id: u64) -> Result<&Node, Error> {
         let server = self.cluster.server(id)?;
         if !server.up {
-            return Err(format!("n{id} is down"));
+            return Err(format!("n{id} is down").into());
         }
         Ok(&server.node)
     }
@@ -112,7 +113,7 @@ impl World {
         id: u64,
         initial: Configuration,
         options: Options,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let mut server = Server::new(fresh_disk(id, initial.is_blank()), initial, options)?;
         // Boot ids appear in the expected output, where the first boot of n1 is 1001.
         server.next_boot = server.next_boot.saturating_add(1);
@@ -127,7 +128,7 @@ impl World {
         &mut self,
         id: u64,
         change: impl FnOnce(&mut BootState),
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Error> {
         let now = self.cluster.now;
         self.cluster.parcels.retain(|parcel| parcel.from != id);
         let server = self.cluster.server_mut(id)?;

@@ -17,6 +17,7 @@
 use bytes::Bytes;
 use raft_core::{Lifecycle, LogIndex, Membership, NoLease, Node, Queues, Role, Settings};
 
+use crate::plain::words;
 use crate::{
     schedule::{
         plan::Plan,
@@ -132,13 +133,13 @@ pub(super) fn lasting_of(node: &Node) -> Vec<(&'static str, String)> {
     let status = node.status();
     let parts = status.configuration.parts();
     vec![
-        ("settings", format!("{:?}", status.settings)),
-        ("configuration", format!("{parts:?} of {}", status.configuration_index)),
+        ("settings", words(&status.settings)),
+        ("configuration", format!("{} of index {}", words(parts), status.configuration_index)),
         ("membership", status.membership.to_string()),
         ("lifecycle", status.lifecycle.to_string()),
         ("last position", status.last.to_string()),
-        ("label", format!("{:?}", status.label)),
+        ("label", words(&status.label)),
         ("term", status.term.to_string()),
-        ("vote", format!("{:?}", status.vote)),
+        ("vote", words(&status.vote)),
     ]
 }

@@ -124,6 +124,8 @@ pub struct MessageLabel {
     pub life: u64,
     /// In a vote request caused by a leadership transfer, the term of the leader that requested it.
     pub authority: Option<Term>,
+    /// In a pre-vote response, whether the sender would vote. Only explanations use it.
+    pub grants_pre_vote: Option<bool>,
 }
 
 impl MessageLabel {
@@ -140,6 +142,7 @@ impl MessageLabel {
             promise: 0,
             life: 0,
             authority: None,
+            grants_pre_vote: None,
         }
     }
 

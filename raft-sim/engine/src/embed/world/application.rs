@@ -3,7 +3,7 @@
 use super::World;
 use crate::{
     embed::{Order, Report},
-    evidence::{Topic, plain},
+    evidence::Topic,
     oracle::{About, Defect},
 };
 
@@ -36,9 +36,7 @@ impl World<'_> {
             Report::Met(point) => self.count(point),
             Report::Note(event) => {
                 self.begin_event("driver", id);
-                self.watch.note(|| {
-                    format!("{id} reports: {}", plain::words(&event)).about(&[&id, &Topic::Session])
-                });
+                self.watch.note(|| format!("{id} reports: {event}").about(&[&id, &Topic::Session]));
             }
         }
     }

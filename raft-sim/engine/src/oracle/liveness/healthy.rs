@@ -329,7 +329,7 @@ fn check_caught_up(
     // replicates them again.
     let excused = node.omits_marks && leader_status.as_founded;
     if status.settings != leader_status.settings && !excused {
-        let has = |status: &Standing| format!("has {:?}", status.settings);
+        let has = |status: &Standing| format!("has {}", crate::plain::words(&status.settings));
         return differs(Defect::SettingsDiffer, has(status), has(leader_status));
     }
 

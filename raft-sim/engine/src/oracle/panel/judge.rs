@@ -228,7 +228,8 @@ impl Oracles {
         }
 
         self.external_checks[Rule::LaneOrder as usize] += 1;
-        let details = Details::quote(format!("{reason}: seen by the host of {node}"));
+        let details =
+            Details::quote(reason).within(|why| format!("{why}: seen by the host of {node}"));
         Defect::ReportedByHost.at(node, details)
     }
 

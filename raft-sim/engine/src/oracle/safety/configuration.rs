@@ -16,6 +16,7 @@ use crate::{
     oracle::{
         About, Check, Defect, Rule, broken, configurations::describe_mismatch, mirrors::Mirrors,
     },
+    plain::nodes,
     process::NodeView,
 };
 
@@ -179,8 +180,8 @@ impl ConfigurationSafety {
 /// Lists the voters of `view`, with the outgoing ones if its configuration is joint.
 fn halves(view: &NodeView) -> String {
     match view.outgoing.as_slice() {
-        [] => format!("{:?}", view.voters),
-        outgoing => format!("{:?} + {outgoing:?}", view.voters),
+        [] => format!("[{}]", nodes(&view.voters)),
+        outgoing => format!("[{}] + [{}]", nodes(&view.voters), nodes(outgoing)),
     }
 }
 

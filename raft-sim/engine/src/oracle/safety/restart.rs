@@ -2,10 +2,7 @@
 
 use raft_core::NodeId;
 
-use crate::{
-    oracle::{About, Check, Defect, Details, Rule, broken},
-    plain,
-};
+use crate::oracle::{About, Check, Defect, Details, Rule, broken};
 
 /// The named values of a node that follow from its disk alone.
 type DurableState = [(&'static str, String)];
@@ -30,17 +27,9 @@ pub(crate) fn compare(
         let differs = name != restarted_name || before != after;
         if differs && !omitted.contains(name) {
             let reason =
-                format!("{node}: a restart would change its {name}: {}", change(before, after));
+                format!("{node}: a restart would change its {name} from {before} to {after}");
             return broken(Rule::SameAfterRestart, name, node, reason.about(&[]));
         }
     }
     Ok(())
-}
-
-/// Describes the change from `before` to `after`, by the fields that differ if the values have any.
-fn change(before: &str, after: &str) -> String {
-    let describe =
-        |plain::Difference { field, left, right }| format!("{field} from {left} to {right}");
-    let fields: Vec<String> = plain::differences(before, after).into_iter().map(describe).collect();
-    if fields.is_empty() { format!("{before} before, {after} after") } else { fields.join(", ") }
 }

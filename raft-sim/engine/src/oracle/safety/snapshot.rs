@@ -70,8 +70,9 @@ impl SnapshotAgrees {
                 "metadata",
                 node,
                 format!(
-                    "the snapshot of {node} has the metadata {meta:?}, but another node \
-                         recorded {recorded:?}"
+                    "the snapshot of {node} at {} has other metadata than that of another node: {}",
+                    meta.position,
+                    crate::plain::difference(recorded, meta)
                 )
                 .about(&[&node, &meta.position]),
             ),

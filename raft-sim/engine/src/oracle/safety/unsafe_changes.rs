@@ -95,8 +95,9 @@ pub(crate) fn on_started(cluster: &impl Cluster, n: usize, operation: &Operation
             Defect::PreconditionIgnored.at(
                 id,
                 format!(
-                    "{id} started a conditional membership change whose expectation ({expect:?}) \
-                     is false; its configuration is now at index {index}"
+                    "{id} started a conditional membership change whose expectation ({}) \
+                     is false; its configuration is now at index {index}",
+                    crate::plain::words(&expect)
                 )
                 .about(&[&id, &index]),
             )

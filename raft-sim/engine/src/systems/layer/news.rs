@@ -1,5 +1,7 @@
 //! The events that a node reports to its driver: request outcomes and input for checks.
 
+use core::fmt;
+
 use bytes::Bytes;
 use raft_core::{LogIndex, rsm::SessionId};
 
@@ -80,4 +82,43 @@ pub(super) enum News {
         /// A description of the violation.
         how: String,
     },
+}
+
+impl fmt::Display for WatchName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "watch {} of client {}", self.1, self.0)
+    }
+}
+
+impl fmt::Display for News {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Answered(op, _) => write!(f, "request {op} has completed"),
+            Self::Did(Deed::Ran { op, index }) => write!(f, "operation {op} ran at index {index}"),
+            Self::Did(Deed::Changed { key, index }) => {
+                write!(f, "key {} changed at index {index}", key.escape_ascii())
+            }
+            Self::Did(Deed::Ended { session, index }) => {
+                write!(f, "{session} ended at index {index}")
+            }
+            Self::LimitsSet(index) => write!(f, "entry {index} sets the limits"),
+            Self::State { index, .. } => write!(f, "the state is at index {index}"),
+            Self::Installed(from, to) => write!(f, "a snapshot leads from index {from} to {to}"),
+            Self::Opened(session) => write!(f, "a client has opened {session}"),
+            Self::Left(session) => write!(f, "a client has left {session}"),
+            Self::Missing { session, index } => {
+                write!(f, "the key of {session} is missing at index {index}")
+            }
+            Self::Armed { watch, key, since } => {
+                write!(f, "{watch} is active on key {} since index {since}", key.escape_ascii())
+            }
+            Self::Disarmed(watch) => write!(f, "{watch} is cancelled"),
+            Self::Fired { watch, changed_at: Some(index) } => {
+                write!(f, "{watch} fires for a change at index {index}")
+            }
+            Self::Fired { watch, changed_at: None } => write!(f, "{watch} fires without a change"),
+            Self::Met(point) => f.write_str(point.name()),
+            Self::Broken { how, .. } => f.write_str(how),
+        }
+    }
 }

@@ -102,7 +102,8 @@ pub(super) fn label(message: &Message) -> MessageLabel {
             label.claim = Claim::Candidacy(last);
         }
         Body::VoteReply { granted: Some(candidate) } => label.claim = Claim::Vote(candidate),
-        Body::PreVoteReply { .. } | Body::VoteReply { granted: None } => {}
+        Body::VoteReply { granted: None } => {}
+        Body::PreVoteReply { granted, .. } => label.grants_pre_vote = Some(granted),
         Body::Append { ref entries, sent_at, .. } => {
             label.first = entries.first().map_or(LogIndex::ZERO, |entry| entry.position.index);
             label.last = entries.last().map_or(LogIndex::ZERO, |entry| entry.position.index);

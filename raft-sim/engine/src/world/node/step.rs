@@ -6,6 +6,7 @@ use super::{host::ClientRequest, timer::Wakeup};
 use crate::{
     evidence::{Evidence, OperationStep},
     oracle::{Fact, Observation, coverage::Point},
+    process::core::Core,
     process::{Answer, Changed, Input, Stepped, erased::Erased},
     workload::reads::Level,
     world::{
@@ -70,6 +71,9 @@ impl World<'_> {
             return;
         }
 
+        if self.watch.tracing() {
+            self.watch.record_notes(host.id, process.peek::<Core>());
+        }
         let settled = process.settled();
         stepped.changed = stepped.changed.and(settled.changed);
         stepped.log_from = match (stepped.log_from, settled.log_from) {

@@ -87,7 +87,7 @@ impl Player<'_, '_> {
 
     pub(super) fn call(&mut self, id: u64, kind: &str, fields: &Fields) -> PlayResult {
         let ScriptedCall { call, how, with } =
-            script_fields::call(kind, fields).map_err(Halt::Failed)?;
+            script_fields::call(kind, fields).map_err(Halt::from)?;
         let least = how.wanted(LogIndex::ZERO).least;
         self.request(id, vec![RequestSpec { call: Some(call), how, with, least, size: 0 }])
     }

@@ -103,7 +103,7 @@ impl Player<'_, '_> {
         let status = core.node().status();
         let mut values = Vec::new();
         for name in fields {
-            values.push(status_field(&status, name).map_err(Halt::Failed)?);
+            values.push(status_field(&status, name).map_err(Halt::from)?);
         }
         Ok(Some(values))
     }

@@ -248,7 +248,7 @@ impl<'w, 's> Player<'w, 's> {
             Ok(()) => return true,
             Err(Halt::Over) => return false,
             Err(Halt::NoMatch(why)) => (why, true),
-            Err(Halt::Failed(why)) => (why, false),
+            Err(Halt::Failed(error)) => (error.to_string(), false),
             Err(halt @ Halt::Unsimulated(_)) => {
                 self.world.watch.field("unsimulated", || json!(true));
                 (halt.to_string(), false)
@@ -302,7 +302,7 @@ impl<'w, 's> Player<'w, 's> {
     fn perform(&mut self, command: &Command) -> PlayResult {
         if command.is_optional {
             let World { family, kind, .. } = &self.world;
-            support::check_command(command, *family, kind).map_err(Halt::Failed)?;
+            support::check_command(command, *family, kind).map_err(Halt::from)?;
         }
 
         match &command.step {
@@ -366,7 +366,7 @@ impl<'w, 's> Player<'w, 's> {
         } else if self.servers[host_index(id)].has_halted {
             Err(Halt::Unsimulated("a command for a node that has halted"))
         } else {
-            Err(Halt::Failed(format!("n{id} is down")))
+            Err(Halt::from(format!("n{id} is down")))
         }
     }
 
@@ -387,7 +387,7 @@ impl<'w, 's> Player<'w, 's> {
         }
         let limit = world.schedule.plan.events_max;
         if world.watch.events >= limit {
-            return Err(Halt::Failed(format!(
+            return Err(Halt::from(format!(
                 "the run reached its limit of {limit} events; let less time pass"
             )));
         }

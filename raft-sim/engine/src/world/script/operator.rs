@@ -19,7 +19,7 @@ impl Player<'_, '_> {
         let rejected = || vec![format!("n{id} rejected the request")];
 
         let view = &world.hosts[n].view;
-        let mut operation = support::operation(request, view, &world.kind).map_err(Halt::Failed)?;
+        let mut operation = support::operation(request, view, &world.kind).map_err(Halt::from)?;
         if let Operation::Campaign { ahead: ahead @ 1.. } = &mut operation {
             *ahead = ahead.saturating_sub(view.term.0);
             // A node rejects a minimum term that it has reached, which no operation can express.
@@ -49,7 +49,7 @@ impl Player<'_, '_> {
     }
 
     pub(super) fn inject(&mut self, kind: &str, fields: &Fields) -> PlayResult {
-        let fault = script_fields::fault(kind, fields).map_err(Halt::Failed)?;
+        let fault = script_fields::fault(kind, fields).map_err(Halt::from)?;
         let timed = TimedFault { id: self.world.watch.events, at_ns: self.world.watch.now, fault };
 
         let missed_before = self.world.faults.refused();

@@ -60,7 +60,7 @@ impl Runner for Player<'_, '_> {
 
     fn require_awake(&self, id: u64) -> PlayResult {
         match self.world.paused_until(host_index(id)) {
-            Some(_) => Err(Halt::Failed(format!("n{id} is paused"))),
+            Some(_) => Err(format!("n{id} is paused").into()),
             None => self.require_up(id),
         }
     }

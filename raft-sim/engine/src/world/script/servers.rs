@@ -49,7 +49,7 @@ impl Player<'_, '_> {
     pub(super) fn configure(&mut self, n: usize, changes: &OptionChanges) -> PlayResult {
         if let Some(options) = self.world.script.options.get_mut(&self.world.hosts[n].id) {
             changes.apply(options)?;
-            options.validate().map_err(|why| Halt::Failed(why.to_string()))?;
+            options.validate().map_err(|why| Halt::from(why.to_string()))?;
         }
         Ok(())
     }
@@ -135,6 +135,6 @@ impl Player<'_, '_> {
             ),
             _ => return Ok(()),
         };
-        Err(Halt::Failed(why))
+        Err(Halt::from(why))
     }
 }

@@ -60,11 +60,11 @@ pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
     postcard::serialize_with_flavor(value, Vec::with_capacity(64)).unwrap_or_default()
 }
 
-/// Returns an encoded `T` as JSON.
+/// Returns an encoded `T` in words.
 fn show<T: Message>(encoded: &[u8]) -> String {
     let value = postcard::from_bytes::<T>(encoded).ok();
-    let text = value.and_then(|value| raft_json::to_string(&value).ok());
-    let text = text.unwrap_or_else(|| format!("the bytes {encoded:?}"));
+    let json = value.and_then(|value| raft_json::to_value(&value).ok());
+    let text = json.map_or_else(|| format!("the bytes {encoded:?}"), |json| plain::of_value(&json));
     match text.char_indices().nth(SHOWN_CHARS_MAX) {
         Some((end, _)) => format!("{}...", &text[..end]),
         None => text,

@@ -279,6 +279,12 @@ impl Net {
         }
     }
 
+    /// Returns the host that has sent the bytes which `host` receives in `event`.
+    pub(crate) fn sender(&self, host: HostId, event: &Event) -> Option<HostId> {
+        let Event::Received { connection, .. } = event else { return None };
+        Some(self.route(*self.sides.get(&(host, *connection))?)?.1)
+    }
+
     fn end(&mut self, side: Side) -> Option<&mut End> {
         Some(&mut self.connections.get_mut(side.connection)?.ends[side.end])
     }

@@ -94,7 +94,7 @@ impl<A: Application> World<'_, A> {
 
         let (id, is_damaged) = (server.id, server.damage.is_some());
         self.record(servers::check_corruption(id, is_damaged, || {
-            Details::quote(format!("{id} reports corrupt entries"))
+            Details::named("entries", format!("{id} reports corrupt entries"))
         }));
     }
 }

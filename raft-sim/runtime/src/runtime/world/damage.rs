@@ -287,7 +287,8 @@ impl<A: Application> World<'_, A> {
         if noticed_at.is_none() && self.servers[host].may_be_rolled_back() {
             self.excuse_rollback(id, "its incarnation is gone");
         } else {
-            let claim = || Details::quote(format!("{id} started with a new incarnation"));
+            let claim =
+                || Details::named("incarnation", format!("{id} started with a new incarnation"));
             self.record(servers::check_corruption(id, is_damaged, claim));
             self.record(servers::check_repair(id, noticed_at, self.servers.highest_commit()));
             if noticed_at.is_some() {

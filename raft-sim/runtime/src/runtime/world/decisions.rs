@@ -31,12 +31,14 @@ impl Default for Decisions {
 }
 
 impl Decisions {
-    pub(super) const fn on_event(&mut self, event: &Event) {
+    /// Notes the next input, which comes from the server `peer` if there is one.
+    pub(super) const fn on_event(&mut self, event: &Event, peer: Option<u64>) {
         self.prompt = match event {
             Event::Sent { .. } => return,
-            Event::Received { .. } => Prompt::Message,
+            Event::Received { .. } => Prompt::Message { from: peer },
             Event::Finished(_) => Prompt::Work,
-            _ => Prompt::Connection,
+            Event::Closed { .. } | Event::NotAccepted { .. } => Prompt::Disconnected,
+            _ => Prompt::Connected,
         };
     }
 
@@ -218,7 +220,7 @@ impl<A: Application> World<'_, A> {
         if level == Level::Error || is_lost {
             let name = &self.hosts[host].name;
             let details =
-                || Details::quote(decision.to_string()).within(|_| format!("{name}: {decided}"));
+                || Details::named(point_of(decision).name(), format!("{name}: {decided}"));
             self.ledger.lock().on_failure(details);
         }
     }

@@ -2,7 +2,7 @@
 
 use super::{World, view::ClusterView};
 use crate::{
-    evidence::{Evidence, NodeOutput, Obstacle, Overdue, internals},
+    evidence::{Evidence, NodeOutput, Obstacle, Overdue},
     oracle::Phase,
     runtime::{Application, fs::Disk},
     units::Ns,
@@ -58,7 +58,7 @@ impl<A: Application> World<'_, A> {
         self.watch.record_obstacles(obstacles);
     }
 
-    /// Records which group has kept `phase` from reaching its goal, and the fields of its nodes.
+    /// Records which group has kept `phase` from reaching its goal.
     pub(super) fn record_overdue(&mut self, phase: Phase) {
         if !self.watch.tracing() || phase == Phase::Chaos {
             return;
@@ -77,14 +77,7 @@ impl<A: Application> World<'_, A> {
             overdue.text = format!("{close}\n{}", overdue.text).trim_end().to_owned();
         }
 
-        let node = |host: usize| match &overdue.group {
-            Some(name) => Some(self.hosts[host].process.as_ref()?.engine.group_node(name)?.0),
-            None => self.hosts[host].node(),
-        };
-        let mut facts: Vec<_> =
-            (0..self.servers.len()).filter_map(node).filter_map(internals::of).collect();
-        facts.push(Evidence::Overdue(overdue));
-        self.watch.record_evidence(|| facts);
+        self.watch.note(|| Evidence::Overdue(overdue));
     }
 
     /// Returns a sentence about a dead connection that a server or client has not closed in time,

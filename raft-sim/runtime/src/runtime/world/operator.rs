@@ -86,7 +86,7 @@ impl<'a, A: Application> World<'a, A> {
         action: ConfigAction,
         call: Call<()>,
     ) -> bool {
-        let note_result = self.operator_notes.observe_change();
+        let note_result = self.operator_notes.observe_change(&action);
         self.spawn(self.operator(), duty, |caller| async move {
             let id = caller.begin(&Purpose::Other(&|| format!("asks to {phrase}")), None);
             caller.ledger.lock().begin_change(id, &action);

@@ -3,7 +3,7 @@
 use core::cell::Cell;
 use std::rc::Rc;
 
-use raft_core::LogIndex;
+use raft_core::{ConfigAction, LogIndex};
 use raft_runtime::{Error, Limits};
 
 use super::choose;
@@ -19,7 +19,7 @@ pub(super) struct BackupFile {
 #[derive(Default)]
 pub(super) struct OperatorNotes {
     backup: Rc<Cell<Option<BackupFile>>>,
-    /// Whether the latest membership change has been declined unless it is forced.
+    /// Whether the latest removal has been declined. `force` skips only the checks whose errors advise it.
     needs_force: Rc<Cell<bool>>,
     lacks_sessions: bool,
 }
@@ -35,17 +35,17 @@ impl OperatorNotes {
         self.backup.take()
     }
 
-    /// Returns the function with which a task reports the result of its membership change.
-    pub(super) fn observe_change(&self) -> impl FnOnce(&Result<(), Error>) + use<> {
+    /// Returns the function with which a task reports the result of `action`.
+    pub(super) fn observe_change(
+        &self,
+        action: &ConfigAction,
+    ) -> impl FnOnce(&Result<(), Error>) + use<> {
         let needs_force = Rc::clone(&self.needs_force);
-        move |result| {
-            needs_force
-                .set(matches!(result, Err(Error::Declined(reason)) if reason.contains("`force`")));
-        }
+        let is_removal = matches!(action, ConfigAction::Remove { .. });
+        move |result| needs_force.set(is_removal && matches!(result, Err(Error::Declined(_))))
     }
 
-    /// Returns whether the next membership change has to be forced, because the latest one has been
-    /// declined otherwise.
+    /// Returns whether the next removal has to be forced, because the latest one was declined.
     pub(super) fn take_needs_force(&self) -> bool {
         self.needs_force.take()
     }

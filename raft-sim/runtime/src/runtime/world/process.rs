@@ -139,8 +139,12 @@ impl<A: Application> Host<'_, A> {
 
     /// Passes an event to the engine, if there is one.
     pub(super) fn handle(&mut self, now: Ns, event: EngineEvent) {
+        self.handle_from(None, now, event);
+    }
+
+    fn handle_from(&mut self, peer: Option<u64>, now: Ns, event: EngineEvent) {
         if let Some(process) = &mut self.process {
-            process.decisions.on_event(&event);
+            process.decisions.on_event(&event, peer);
             process.engine.handle(Instant(self.clock.local(now) - process.started_at), event);
             process.decisions.collect(&mut process.engine);
         }
@@ -330,7 +334,9 @@ impl<'a, A: Application> World<'a, A> {
 
         let mut receivers = Vec::new();
         while let Some((host, event)) = self.net.poll(now) {
-            self.hosts[host as usize].handle(now, event);
+            let sender = self.watch.tracing().then(|| self.net.sender(host, &event)).flatten();
+            let peer = sender.and_then(|sender| Some(self.servers.get(sender as usize)?.id.0));
+            self.hosts[host as usize].handle_from(peer, now, event);
             if !receivers.contains(&host) {
                 receivers.push(host);
             }

@@ -80,10 +80,15 @@ impl<A: Application> World<'_, A> {
 
         let (node, log) = *tape
             .take_boot()
-            .ok_or_else(|| Details::quote("it would consider its files damaged"))?;
+            .ok_or_else(|| Details::named("damage", "it would consider its files damaged"))?;
         if self.servers[host].incarnation != Some(log.hard_state().incarnation) {
-            return Err(Details::quote(format!("{id} would start with a new incarnation")));
+            return Err(Details::named(
+                "incarnation",
+                format!("{id} would start with a new incarnation"),
+            ));
         }
-        self.reporter.identify_disk(&self.watch, &node, &log, possible).map_err(Details::quote)
+        self.reporter
+            .identify_disk(&self.watch, &node, &log, possible)
+            .map_err(|loss| Details::named("contents", loss))
     }
 }

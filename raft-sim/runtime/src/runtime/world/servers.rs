@@ -380,7 +380,7 @@ impl<A: Application> World<'_, A> {
         if is_quarantined && !server.was_witness {
             let is_damaged = server.damage.is_some();
             self.record(servers::check_corruption(id, is_damaged, || {
-                Details::quote(format!("{id} is quarantined"))
+                Details::named("quarantine", format!("{id} is quarantined"))
             }));
         }
     }
@@ -458,7 +458,9 @@ impl<A: Application> World<'_, A> {
 
         self.begin_event("stopped", host);
         self.report_down(host, Outage::ProcessEnded);
-        self.on_damage_noticed(host, || Details::quote(format!("{id} waits for its repair")));
+        self.on_damage_noticed(host, || {
+            Details::named("repair", format!("{id} waits for its repair"))
+        });
     }
 
     /// Kills the process on `host`, possibly in the middle of its disk work, and starts another

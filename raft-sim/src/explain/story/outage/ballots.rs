@@ -6,11 +6,13 @@ use super::{
     reach::barrier,
 };
 use crate::{
-    explain::evidence::Field,
+    explain::evidence::{Field, Meaning},
     story::{
         actions::{Action, Kind, NO_NODE},
+        cluster::Role,
         flaws::describe_end,
-        history::{History, Role},
+        history::History,
+        shape::Form,
         traffic::{Transit, from_event},
         words,
     },
@@ -18,6 +20,37 @@ use crate::{
 
 /// The number of election timeouts for which a restart counts as recent.
 const RECENT_TIMEOUTS: u64 = 2;
+
+/// The point at which a request has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum End {
+    RequestLost,
+    RequestDiscarded,
+    Unanswered,
+    Rejected,
+    ResponseLost,
+    ResponseLate,
+    ResponseDiscarded,
+    Answered,
+}
+
+/// A valid reason to withhold a vote.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Reason {
+    NewerLog,
+    NewerTerm,
+    Leads,
+    HasVoted,
+    CannotVote,
+    HasLeader,
+}
+
+/// The outcome of one request.
+pub(super) struct Outcome {
+    pub(super) kind: (End, Option<Reason>),
+    /// The description, in which the subject of a predicate is the voter.
+    pub(super) text: String,
+}
 
 /// One request of a candidate to a voter.
 pub(super) struct Ballot<'a> {
@@ -29,48 +62,62 @@ pub(super) struct Ballot<'a> {
 }
 
 impl<'a> Ballot<'a> {
-    /// Describes what became of the request. The subject of a predicate is the voter.
-    pub(super) fn outcome(&self) -> String {
+    pub(super) fn outcome(&self) -> Outcome {
+        let (end, text) = self.follow();
+        let arrival = self.arrival(self.candidate, self.voter, self.request).ok();
+        let reason = arrival.and_then(|arrival| self.reason(arrival)).map(|(reason, _)| reason);
+        Outcome { kind: (end, reason), text }
+    }
+
+    fn follow(&self) -> (End, String) {
         let Self { history, candidate, voter, request, .. } = *self;
         let arrival = match self.arrival(candidate, voter, request) {
             Ok(arrival) => arrival,
-            Err(failure) => return format!("the request {failure}"),
+            Err(failure) => return (End::RequestLost, format!("the request {failure}")),
         };
         if let Some(error) = &arrival.error {
-            return format!("discards the request {error}");
+            return (End::RequestDiscarded, format!("discards the request {error}"));
         }
-        let Some(response) = self.response(arrival) else { return self.silence(arrival) };
+        let Some(response) = self.response(arrival) else {
+            return (End::Unanswered, self.silence(arrival));
+        };
 
         let verb = match response.message.accepts {
-            Some(false) => return format!("rejects the request{}", self.objection(arrival)),
+            Some(false) => {
+                return (End::Rejected, format!("rejects the request{}", self.objection(arrival)));
+            }
             Some(true) => "grants the request",
             None => "responds",
         };
         let returned = match self.arrival(voter, candidate, response) {
             Ok(returned) => returned,
-            Err(failure) => return format!("{verb}, but the response {failure}"),
+            Err(failure) => {
+                return (End::ResponseLost, format!("{verb}, but the response {failure}"));
+            }
         };
 
         let asking = history.state_before(candidate, request.position + 1);
         let receiving = history.state_before(candidate, returned.position);
         if receiving.term != asking.term || receiving.role != asking.role {
-            format!(
+            let text = format!(
                 "{verb} of term {} after {}, but n{candidate} is already {} when the response \
                  arrives, {} after the request",
                 request.message.term,
                 words::time(response.at.saturating_sub(arrival.at)),
                 receiving.describe(),
                 words::time(returned.at.saturating_sub(request.at)),
-            )
+            );
+            (End::ResponseLate, text)
         } else if let Some(error) = &returned.error {
-            format!("{verb}, but n{candidate} discards the response {error}")
-        } else if response.message.accepts.is_none() {
-            format!(
-                "responds{}",
-                self.reason(arrival).map(|reason| format!("; {reason}")).unwrap_or_default()
+            (
+                End::ResponseDiscarded,
+                format!("{verb}, but n{candidate} discards the response {error}"),
             )
+        } else if response.message.accepts.is_none() {
+            let reason = self.reason(arrival).map(|(_, reason)| format!("; {reason}"));
+            (End::Answered, format!("responds{}", reason.unwrap_or_default()))
         } else {
-            format!("{verb}, and n{candidate} receives the response")
+            (End::Answered, format!("{verb}, and n{candidate} receives the response"))
         }
     }
 
@@ -147,7 +194,7 @@ impl<'a> Ballot<'a> {
 
     /// Returns a clause on whether the voter had a reason to withhold its vote.
     fn objection(&self, arrival: &Transit) -> String {
-        if let Some(reason) = self.reason(arrival) {
+        if let Some((_, reason)) = self.reason(arrival) {
             return format!(": {reason}");
         }
 
@@ -158,14 +205,18 @@ impl<'a> Ballot<'a> {
         let followed = earlier.find(|state| ![NO_NODE, voter].contains(&state.value.leader));
         let contact =
             followed.map(|state| last_contact(history, state.value.leader, voter, arrival.at));
+        let note = history
+            .event(arrival.position)
+            .find(|action| action.node == voter && matches!(action.form, Form::Note(_)));
 
         format!(
-            " of term {}, although the candidate's log is not behind its own; it is {}{}{}{}",
+            " of term {}, although the candidate's log is not behind its own; it is {}{}{}{}{}",
             arrival.message.term,
             own.describe(),
             contact.unwrap_or_default(),
             self.promise_after_restart(arrival).unwrap_or_default(),
-            circumstances(history, voter, arrival.at)
+            circumstances(history, voter, arrival.at),
+            note.map(|note| format!("; it {}", note.text)).unwrap_or_default(),
         )
     }
 
@@ -185,7 +236,7 @@ impl<'a> Ballot<'a> {
     }
 
     /// Returns the voter's reason to withhold its vote, if it had one.
-    fn reason(&self, arrival: &Transit) -> Option<String> {
+    fn reason(&self, arrival: &Transit) -> Option<(Reason, String)> {
         let Self { history, candidate, voter, request, .. } = *self;
         let own = history.state_before(voter, arrival.position);
         let theirs = history.state_before(candidate, request.position + 1);
@@ -193,24 +244,21 @@ impl<'a> Ballot<'a> {
             own.term == request.message.term && ![NO_NODE, candidate].contains(&own.vote);
 
         Some(if own.log_end() > theirs.log_end() {
-            format!("its log is more up to date (it {})", describe_end(own.log_end()))
+            let end = describe_end(own.log_end());
+            (Reason::NewerLog, format!("its log is more up to date (it {end})"))
         } else if own.term > request.message.term {
-            format!(
-                "it is in term {}, and the request is of term {}",
-                own.term, request.message.term
-            )
+            let (own, theirs) = (own.term, request.message.term);
+            (Reason::NewerTerm, format!("it is in term {own}, and the request is of term {theirs}"))
         } else if own.role == Role::Leader {
-            format!("it is {}", own.describe())
+            (Reason::Leads, format!("it is {}", own.describe()))
         } else if is_taken && request.is(&["request-vote"]) {
-            format!("it has voted for n{} in term {}", own.vote, own.term)
-        } else if !history.field(voter, Field::RightToVote, arrival.at).is_empty() {
-            format!(
-                "it does not consider itself able to vote{}",
-                circumstances(history, voter, arrival.at)
-            )
+            (Reason::HasVoted, format!("it has voted for n{} in term {}", own.vote, own.term))
+        } else if history.meaning(voter, Field::RightToVote, arrival.at) != Meaning::Usual {
+            let details = circumstances(history, voter, arrival.at);
+            (Reason::CannotVote, format!("it does not consider itself able to vote{details}"))
         } else if own.leader > 0 {
             let contact = last_contact(history, own.leader, voter, arrival.at);
-            format!("it still regards n{} as its leader{contact}", own.leader)
+            (Reason::HasLeader, format!("it still regards n{} as its leader{contact}", own.leader))
         } else {
             return None;
         })

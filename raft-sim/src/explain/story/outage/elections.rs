@@ -2,13 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use super::{Period, ballots::Ballot, leaders::terms_led, reach::list_by_node};
+use super::{
+    Period,
+    ballots::{Ballot, Outcome},
+    leaders::terms_led,
+    reach::list_by_node,
+};
 use crate::{
     explain::evidence::{Field, Meaning, Obstacle, Topic},
     story::{
         actions::{Kind, NO_NODE},
+        cluster::Role,
         flaws::{describe_end, describe_voters, is_majority},
-        history::{History, Role},
+        history::History,
+        shape,
         traffic::Transit,
         words,
     },
@@ -204,20 +211,16 @@ fn summarize(ballots: &[Ballot<'_>]) -> Option<String> {
     let usual = usual_outcome(ballots.iter())?;
     let promising = usual_outcome(ballots.iter().filter(|ballot| ballot.was_promising()));
 
-    match promising.filter(|text| words::without_numbers(text) != words::without_numbers(&usual)) {
-        Some(promising) => Some(format!("{promising}; at other times: {usual}")),
-        None => Some(usual),
+    match promising.filter(|outcome| outcome.kind != usual.kind) {
+        Some(promising) => Some(format!("{}; at other times: {}", promising.text, usual.text)),
+        None => Some(usual.text),
     }
 }
 
 /// Returns the first example of the most frequent outcome.
-fn usual_outcome<'a>(ballots: impl Iterator<Item = &'a Ballot<'a>>) -> Option<String> {
-    let mut by_shape: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for outcome in ballots.map(Ballot::outcome) {
-        by_shape.entry(words::without_numbers(&outcome).concat()).or_default().push(outcome);
-    }
-
-    by_shape.into_values().max_by_key(Vec::len)?.into_iter().next()
+fn usual_outcome<'a>(ballots: impl Iterator<Item = &'a Ballot<'a>>) -> Option<Outcome> {
+    let kinds = shape::group(ballots.map(Ballot::outcome), |outcome| outcome.kind);
+    kinds.into_iter().max_by_key(Vec::len)?.into_iter().next()
 }
 
 /// Describes a running node that requests no votes in the latter part of `phase`.

@@ -8,11 +8,7 @@ use std::collections::BTreeSet;
 use super::{Period, blackouts::Blackouts};
 use crate::{
     explain::evidence::{Field, Meaning, Obstacle},
-    story::{
-        flaws::is_majority,
-        history::{History, Role},
-        obstacles::Conditions,
-    },
+    story::{cluster::Role, flaws::is_majority, history::History, obstacles::Conditions},
     units::Ns,
 };
 

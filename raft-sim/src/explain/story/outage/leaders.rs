@@ -11,8 +11,9 @@ use crate::{
     explain::evidence::{Field, Meaning, Obstacle, Topic},
     story::{
         actions::Kind,
+        cluster::Role,
         flaws::describe_voters,
-        history::{History, Role},
+        history::History,
         traffic::{Transit, from_event},
         words,
     },
@@ -203,27 +204,16 @@ fn window(history: &History<'_>, leader: u64, peer: u64, at: Ns) -> String {
     )
 }
 
-/// Returns a clause on where the entry `next` for `peer` must come from, if `leader` is known to be
-/// unable to send it from memory.
+/// Returns a clause on the snapshot of `leader`, if its log cannot supply the entry `next` to `peer`.
 fn source(history: &History<'_>, leader: u64, peer: u64, next: u64, at: Ns) -> Option<String> {
     let base = history.meaning(leader, Field::LogBase, at).number().unwrap_or(0);
     let mode = history.meaning(leader, Field::Replication(peer), at);
-    if next <= base || mode.needs_snapshot() {
-        let snapshot = match history.field(leader, Field::SnapshotIndex, at) {
-            "" => "none".to_owned(),
-            index => format!("one at index {index}"),
-        };
-        return Some(format!("; it needs a snapshot, and n{leader} has {snapshot}"));
-    }
-
-    // The private fields are known only at the end of the run.
-    if at != history.timeline.end {
-        return None;
-    }
-    let fields = history.internals.get(&leader)?;
-    let evicted: u64 = fields.get("log.tail.before")?.parse().ok()?;
-    (next <= evicted)
-        .then(|| format!("; n{leader} has the entries up to {evicted} only on its disk"))
+    let snapshot = match history.meaning(leader, Field::SnapshotIndex, at).number() {
+        Some(index) => format!("one at index {index}"),
+        None => "none".to_owned(),
+    };
+    (next <= base || mode.needs_snapshot())
+        .then(|| format!("; it needs a snapshot, and n{leader} has {snapshot}"))
 }
 
 /// Describes the last entries or snapshot data that `leader` has sent to `peer` in its term, up to

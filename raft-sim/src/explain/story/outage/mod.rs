@@ -134,7 +134,7 @@ fn explain(text: &mut String, history: &History<'_>, outage: Period) {
     }
 
     for phase in phases {
-        if phase.describe(history) != outage.describe(history) {
+        if phase != outage {
             add_part(text, "Phase:", &phase.describe(history));
         }
         add_part(text, "Reach:", &reach::describe(history, phase));

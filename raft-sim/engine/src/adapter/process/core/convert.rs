@@ -176,9 +176,11 @@ impl Core {
             }
             Output::Halted(HaltReason::SkipDecided { .. }) => Effect::Rebuild,
             Output::Halted(reason) => Effect::Halted(reason.to_string()),
-            Output::ConfigChanged(_) | Output::LifecycleChanged { .. } | Output::Note(_) => {
+            Output::Note(note) => {
+                self.notes.push(*note);
                 return None;
             }
+            Output::ConfigChanged(_) | Output::LifecycleChanged { .. } => return None,
         })
     }
 

@@ -21,7 +21,10 @@ pub(super) fn label_of(message: &Envelope) -> MessageLabel {
 
     match &message.message {
         Message::PreVote(request) => label.last = request.last.index,
-        Message::PreVoteReply(_) => label.kind = MessageKind::PRE_VOTE_REPLY,
+        Message::PreVoteReply(reply) => {
+            label.kind = MessageKind::PRE_VOTE_REPLY;
+            label.grants_pre_vote = Some(reply.granted);
+        }
         Message::RequestVote(request) => {
             label.kind = MessageKind::REQUEST_VOTE;
             label.last = request.last.index;

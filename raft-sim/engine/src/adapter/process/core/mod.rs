@@ -15,8 +15,9 @@ pub mod options;
 use bytes::Bytes;
 use raft_core::{
     Accepted, Boot, Configuration, FetchId, Fork, HardState, Incarnation, Input as CoreInput,
-    Instant, Issued, LogIndex, Node, NodeId, Options, Origin, PeerStatus, PersistAck, Readiness,
-    RecoveryPlan, Rejected, Role, Settings, SnapshotId, driver::NodeState, inspect, wire,
+    Instant, Issued, LogIndex, Node, NodeId, Note, Options, Origin, PeerStatus, PersistAck,
+    Readiness, RecoveryPlan, Rejected, Role, Settings, SnapshotId, driver::NodeState, inspect,
+    wire,
 };
 
 pub(crate) use self::convert::{entry_of, record_of};
@@ -69,11 +70,17 @@ pub struct Core {
     /// Whether low-priority proposals also get a label, which is a sequence number attached to the
     /// entry.
     labels_all: bool,
+    /// The notes among the outputs of the current step.
+    notes: Vec<Note>,
 }
 
 impl Core {
     pub(crate) const fn node(&self) -> &Node {
         &self.node
+    }
+
+    pub(crate) fn notes(&self) -> &[Note] {
+        &self.notes
     }
 
     /// Returns why the node would reject `operation`, if that is a membership change. A step
@@ -125,6 +132,7 @@ impl Core {
             spared,
             planned,
             labels_all: told.tuning.labels_all,
+            notes: Vec::new(),
         })
     }
 
@@ -400,6 +408,7 @@ impl Process for Core {
 
     #[inline]
     fn settled(&mut self) -> Stepped {
+        self.notes.clear();
         let settled = self.node.take_settled();
         Stepped { answer: None, ..self.stepped(&settled) }
     }

@@ -16,6 +16,7 @@ use crate::schedule::{
 pub fn options(plan: &Plan, command_bytes_max: u64) -> Options {
     let Plan { knobs, snapshots, admission, policy, conditions, .. } = plan;
     let mut options = Options::default();
+    options.notes = true;
 
     options.election_min_ns = knobs.election_ns;
     options.election_max_ns = knobs.election_ns.saturating_add(knobs.election_jitter_ns);

@@ -190,8 +190,9 @@ impl<A: Application> World<'_, A> {
                 Some(Suspect::new(&node, in_group(&loss)))
             }
             loss => {
-                let details = loss
-                    .map(|loss| Details::quote(loss).within(in_group).about(&[&InGroup(&name)]));
+                let details = loss.map(|loss| {
+                    Details::named("contents", loss).within(in_group).about(&[&InGroup(&name)])
+                });
                 self.record(servers::check_start(node.id(), details));
                 None
             }
