@@ -5,8 +5,8 @@ use raft_core::{
     ReadRequest, Rejected, Role,
 };
 
-use crate::Error;
 use crate::{
+    Error,
     disk::{Disk, hard_state},
     driver::Parcel,
     invariants::{self, NodeState, Safety},

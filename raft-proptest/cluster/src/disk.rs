@@ -10,8 +10,7 @@ use raft_core::{
     LogIndex, LogPosition, NodeId, Persist, PersistAck, SnapshotMeta, StageId,
 };
 
-use crate::Error;
-use crate::machine::Image;
+use crate::{Error, machine::Image};
 
 /// How much of the written data a [`Disk`] stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

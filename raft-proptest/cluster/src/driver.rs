@@ -5,8 +5,8 @@ use raft_core::{
     Origin, Output, ReceivedSnapshot, Rejected, SendFailure, SendSnapshot, StageId, Term,
 };
 
-use crate::Error;
 use crate::{
+    Error,
     cluster::{Checks, Cluster},
     invariants,
     machine::Image,

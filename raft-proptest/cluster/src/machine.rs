@@ -1,7 +1,8 @@
 //! The state machine of a test server, and its snapshots.
 
-use crate::Error;
 use raft_core::{Entry, LogPosition, SnapshotMeta};
+
+use crate::Error;
 
 const FNV_PRIME: u64 = 0x0100_0000_01b3;
 

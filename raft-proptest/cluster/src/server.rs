@@ -10,8 +10,8 @@ use raft_core::{
     ReadEntries, SnapshotId, SnapshotMeta, SnapshotTaken,
 };
 
-use crate::Error;
 use crate::{
+    Error,
     disk::{Contents, Disk, hard_state},
     history::History,
     invariants::Requests,
@@ -293,7 +293,7 @@ impl Server {
                 "snapshot-agrees",
                 format!(
                     "n{} takes a snapshot at index {index}, but its state machine \
-                 is at index {}",
+                     is at index {}",
                     self.id, machine.applied
                 ),
             ));

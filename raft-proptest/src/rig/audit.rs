@@ -36,7 +36,7 @@ impl Audit {
 
     pub(super) fn track(&mut self, accepted: &Accepted) -> Result<(), String> {
         // The peers may lie about what is committed, so a read has no floor.
-        self.requests.issue(self.id, accepted.issued, LogIndex::ZERO)
+        Ok(self.requests.issue(self.id, accepted.issued, LogIndex::ZERO)?)
     }
 
     /// Checks one output against the earlier outputs and the durable contents of `disk`.

@@ -100,7 +100,7 @@ fn a_corrupt_trace_is_rejected_with_the_reason() {
     let damaged = [
         ("cut.jsonl", lines[..lines.len() - 1].join("\n"), "the file is truncated"),
         ("bits.jsonl", trace.replacen("\"n\":1", "\"n\":2", 1), "line"),
-        ("version.jsonl", trace.replacen("\"version\":1", "\"version\":99", 1), "99"),
+        ("version.jsonl", trace.replacen("\"version\":2", "\"version\":99", 1), "99"),
     ];
 
     for (name, text, expected) in damaged {

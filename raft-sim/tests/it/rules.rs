@@ -10,7 +10,7 @@ use raft_sim::{
 use crate::cli_run::{at, run};
 
 const TICKET_TWICE: &str = "--system naive+ticket-twice --profile default";
-const FINGERPRINT: &str = "255ef08e";
+const FINGERPRINT: &str = "ec2edfc8";
 
 fn fuzz(flags: &str) -> String {
     format!(

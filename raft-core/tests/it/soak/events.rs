@@ -134,7 +134,10 @@ impl Soak {
                 self.resume(id)?;
             }
             Event::Crash => self.crash(id)?,
-            Event::Reboot => self.crash(id).and_then(|()| self.cluster.restart(id))?,
+            Event::Reboot => {
+                self.crash(id)?;
+                self.cluster.restart(id)?;
+            }
         }
         Ok(())
     }
@@ -220,7 +223,7 @@ impl Soak {
     }
 
     fn drain_unless_lazy(&mut self, id: u64) -> Verdict {
-        if self.server(id).late_polls { Ok(()) } else { self.cluster.drain(id) }
+        if self.server(id).late_polls { Ok(()) } else { Ok(self.cluster.drain(id)?) }
     }
 
     /// Reports completed work, or leaves that to a later [`Event::Report`] if the driver is lazy.

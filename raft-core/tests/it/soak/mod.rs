@@ -82,7 +82,7 @@ impl Soak {
             self.play(event).and_then(|()| self.check()).map_err(locate)?;
             self.check_leases().map_err(locate)?;
             if number.is_multiple_of(LOG_CHECK_INTERVAL) {
-                self.cluster.check_logs().map_err(locate)?;
+                self.cluster.check_logs().map_err(String::from).map_err(locate)?;
             }
         }
 

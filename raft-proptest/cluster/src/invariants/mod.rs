@@ -5,14 +5,13 @@
 mod requests;
 mod safety;
 
-use crate::Error;
 use raft_core::{
     Changed, Instant, LogIndex, LogPosition, Node, NodeId, Output, Rejected, Role, Status, Term,
 };
 
 pub use self::requests::Requests;
 pub(crate) use self::safety::{Safety, check_commit_is_durable};
-use crate::server::Server;
+use crate::{Error, server::Server};
 
 /// The part of a node's state that is compared from one step to the next.
 #[derive(Clone, Copy, Debug)]

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::Error;
 use raft_core::{Issued, LogIndex, Node, OperationTicket, Output, ReadTicket, Ticket};
+
+use crate::Error;
 
 /// The pending requests of one boot of a node.
 #[derive(Clone, Debug)]

@@ -11,8 +11,7 @@ use raft_core::{
 };
 
 use super::NodeState;
-use crate::Error;
-use crate::server::Server;
+use crate::{Error, server::Server};
 
 /// A committed entry.
 #[derive(Clone, Copy, Debug)]

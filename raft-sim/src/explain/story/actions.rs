@@ -580,8 +580,9 @@ fn state_after<'a>(
 /// Returns the state in which node `n`, which is down after `line`, took its last step.
 fn state_at_crash(line: &Line, n: u64, before: &NodeNow, now: &NodeNow) -> NodeNow {
     let view = if line.n == n { line.rest.get("view") } else { None };
-    let last = if view.is_some() && now.term > 0 { now } else { before };
-    NodeNow { role: view.map_or(before.role, Role::of_view), ..last.clone() }
+    let mut last = if view.is_some() && now.term > 0 { now.clone() } else { before.clone() };
+    last.role = view.map_or(before.role, Role::of_view);
+    last
 }
 
 /// Makes each rejection of an input a part of the sentence about that input.

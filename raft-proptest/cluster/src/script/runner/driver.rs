@@ -7,9 +7,8 @@ use raft_core::{
 use raft_json::Value;
 
 use super::world::World;
-use crate::Error;
 use crate::{
-    Parcel,
+    Error, Parcel,
     script::{
         interpreter::select_writes,
         step::{Answer, Shipping},

@@ -3,8 +3,10 @@
 use raft_core::Rejected;
 
 use super::world::World;
-use crate::Error;
-use crate::script::{interpreter::Runner, print, step::Details, words};
+use crate::{
+    Error,
+    script::{interpreter::Runner, print, step::Details, words},
+};
 
 impl World {
     pub(super) fn mute(&mut self, kinds: &[&'static str]) -> Result<(), Error> {

@@ -20,8 +20,7 @@ use super::{
     scenario::Command,
     step::{Action, Shipping, Step, TestAction},
 };
-use crate::Error;
-use crate::{Flight, Parcel};
+use crate::{Error, Flight, Parcel};
 
 const SIMULATOR_ONLY: &str = "only the simulator has this command or one of its arguments";
 

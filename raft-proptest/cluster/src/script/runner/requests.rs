@@ -12,10 +12,12 @@ use raft_core::{
 };
 
 use super::world::World;
-use crate::Error;
-use crate::script::{
-    step::{Fields, Proposals, Reads},
-    words::set_fields,
+use crate::{
+    Error,
+    script::{
+        step::{Fields, Proposals, Reads},
+        words::set_fields,
+    },
 };
 
 impl World {

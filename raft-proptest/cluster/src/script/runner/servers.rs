@@ -5,9 +5,8 @@ use raft_core::{
 };
 
 use super::world::{Line, World, fresh_disk};
-use crate::Error;
 use crate::{
-    Image, Server,
+    Error, Image, Server,
     script::{
         step::{BootChanges, OptionChanges, Setup, Speeds},
         words,

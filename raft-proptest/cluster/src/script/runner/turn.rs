@@ -9,8 +9,7 @@ use std::{collections::BTreeSet, fmt::Display};
 use raft_core::{Envelope, Input, Instant, Issued, Message, Node, Output, ReadRequest, Role};
 
 use super::world::{Line, World};
-use crate::Error;
-use crate::{invariants::check_commit_is_durable, script::print};
+use crate::{Error, invariants::check_commit_is_durable, script::print};
 
 /// The maximum number of polling rounds after one input. A node that exceeds it is assumed to be in
 /// an endless loop.

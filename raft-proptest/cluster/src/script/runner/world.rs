@@ -9,8 +9,7 @@ use raft_core::{
     ReadEntries, Role, SnapshotId,
 };
 
-use crate::Error;
-use crate::{Checks, Cluster, Contents, Disk, Server, hard_state};
+use crate::{Checks, Cluster, Contents, Disk, Error, Server, hard_state};
 
 /// A script's notes on one server, which it needs to print changes and to repeat old reports.
 #[derive(Clone, Debug, Default)]

@@ -17,8 +17,8 @@
 use bytes::Bytes;
 use raft_core::{Lifecycle, LogIndex, Membership, NoLease, Node, Queues, Role, Settings};
 
-use crate::plain::words;
 use crate::{
+    plain::words,
     schedule::{
         plan::Plan,
         strike::{LogBytes, Tuning},
