@@ -197,9 +197,9 @@ decisions! {
     PeerRepaired { peer: NodeId } => INFO, "{peer} is no longer damaged";
 
     // The catalogue, and the replicas of named groups.
-    CatalogueAsked { leader: NodeId, change: &'static str } => SILENT,
+    CatalogueAsked { leader: NodeId, change: String } => SILENT,
         "this host asks {leader} to change the catalogue: {change}";
-    CatalogueRead => SILENT, "this host has applied a change of the group's row in the catalogue";
+    CatalogueRead { row: String } => SILENT, "the catalogue now states that {row}";
     ReplicaStarted => SILENT, "this host starts its replica";
     ReplicaWaits { obstacle: String } => WARN,
         "this replica is not a member yet, because {obstacle}";
@@ -264,7 +264,7 @@ pub(super) fn describe(damage: &StoreError) -> String {
     }
 }
 
-fn list(nodes: &[NodeId]) -> String {
+pub(super) fn list(nodes: &[NodeId]) -> String {
     nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 

@@ -152,7 +152,10 @@ fn label(message: &pb::Message, sender_term: Term) -> MessageLabel {
 
     match message.get_msg_type() {
         MessageType::MsgRequestPreVote => plain(MessageKind::PRE_VOTE),
-        MessageType::MsgRequestPreVoteResponse => plain(MessageKind::PRE_VOTE_REPLY),
+        MessageType::MsgRequestPreVoteResponse => MessageLabel {
+            grants_pre_vote: Some(!message.reject),
+            ..plain(MessageKind::PRE_VOTE_REPLY)
+        },
         MessageType::MsgRequestVote => {
             MessageLabel::request_vote(term, LogPosition::new(Term(message.log_term), index))
         }

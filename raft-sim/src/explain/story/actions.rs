@@ -4,7 +4,7 @@ mod event;
 
 use std::{
     borrow::Cow,
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     ops::RangeInclusive,
 };
 
@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     explain::evidence::{self, Evidence, Field, Message, Topic},
-    oracle::Subject,
+    oracle::{Subject, coverage::Point},
     outcome::Line,
     schedule::{ClientOp, Fault, Schedule},
     units::Ns,
@@ -183,6 +183,12 @@ impl Action {
         )
     }
 
+    /// Returns whether a server or client of the runtime makes a decision that is not routine.
+    pub(super) fn is_notable_decision(&self) -> bool {
+        matches!((self.kind, &self.form), (Kind::Log | Kind::Output, Form::Point(_)))
+            && self.tag != Tag::Housekeeping
+    }
+
     /// Returns whether the action describes a request from the operator's side.
     const fn is_operator_request(&self) -> bool {
         matches!(self.tag, Tag::Plan { is_request: true } | Tag::Upkeep)
@@ -208,6 +214,8 @@ pub(super) struct Narrator<'a> {
     passed: BTreeMap<u64, u64>,
     /// The times at which each node issued its pending writes.
     writes: BTreeMap<u64, VecDeque<Ns>>,
+    /// The rows of the catalogue that any host has read.
+    rows: BTreeSet<String>,
 }
 
 /// The state of a node before an event, and the voters that it knew.
@@ -235,6 +243,7 @@ impl<'a> Narrator<'a> {
             position: 0,
             passed: BTreeMap::new(),
             writes: BTreeMap::new(),
+            rows: BTreeSet::new(),
         }
     }
 
@@ -415,6 +424,13 @@ impl<'a> Narrator<'a> {
                     None
                 }
                 Evidence::Apply { n, first, last } => self.record_apply(n, first, last),
+                // Every host reads each row, which is news only the first time.
+                Evidence::Decided { point: Point::CatalogueRead, ref text, .. }
+                    if !self.rows.insert(text.clone()) =>
+                {
+                    let action = notes::describe(fact, &mut self.clients);
+                    action.map(|action| Action { tag: Tag::Housekeeping, ..action })
+                }
                 _ => notes::describe(fact, &mut self.clients),
             };
             actions.extend(action.map(|action| Action { at, ..action }));

@@ -12,10 +12,12 @@ use super::{
     sentences::with_subject,
     words,
 };
-use crate::explain::evidence::Topic;
+use crate::{collections::FixedSet, explain::evidence::Topic};
 
 /// The maximum number of actions that describe a step.
 const ACTIONS_MAX: usize = 4;
+/// The maximum number of decisions that a cause names.
+const DECISIONS_MAX: usize = 3;
 
 /// The step to which a failure is traced.
 #[derive(Clone, Copy)]
@@ -101,6 +103,19 @@ impl Culprit {
 pub(super) fn first_wrong_step(action: &Action) -> String {
     let time = words::instant(action.at);
     format!("The first step that Raft does not allow is at {time}: {}.", with_subject(action))
+}
+
+/// Returns the indexes of the last decisions that concern the `focus`, one of each kind for each process.
+pub(super) fn decisions(actions: &[Action], focus: &Focus) -> Vec<usize> {
+    let mut seen = FixedSet::default();
+    let latest = (0..actions.len()).rev().filter(|at| {
+        let action = &actions[*at];
+        focus.has_decision(action) && seen.insert((action.peer, action.shape()))
+    });
+
+    let mut latest: Vec<usize> = latest.take(DECISIONS_MAX).collect();
+    latest.reverse();
+    latest
 }
 
 /// Returns the indexes of the actions of the event with the trace index `position`.

@@ -97,6 +97,7 @@ impl Criteria<'_> {
         let important = ranks.iter().filter(|rank| rank.weight >= WITH_TRIGGER);
         chosen.extend(important.flat_map(|rank| cause::inputs(actions, rank.at)));
         chosen.extend(self.culprit.iter().flat_map(|step| cause::inputs(actions, step.action)));
+        chosen.extend(cause::decisions(actions, self.focus));
         chosen.extend((0..actions.len()).filter(|at| actions[*at].kind == Kind::Caption));
         if first_flaw.is_none() {
             chosen.extend(self.last_steps(actions));
@@ -266,6 +267,7 @@ impl Criteria<'_> {
 
         let weight = match action.kind {
             _ if action.flaw.is_some() => either(entry || (term && node), 95, 60),
+            _ if focus.has_decision(action) => 77,
             Kind::Fault | Kind::Heal | Kind::Restart if is_elsewhere && few_faults => 70,
             _ if is_elsewhere => 0,
             _ if operation => 83,
@@ -310,7 +312,7 @@ impl Criteria<'_> {
             }
             Kind::State => either(between, 52, 12),
             Kind::Log if action.tag == Tag::Housekeeping => 10,
-            Kind::Log => either(involved && self.has_failed, 57, 15),
+            Kind::Log => either(self.has_failed, 50, 15),
             Kind::Send | Kind::Cause if action.has_peer() && node && (topic || is_rare) => {
                 either(between, either(topic, 61, 53), 40)
                     - either(action.kind == Kind::Cause && peer, 20, 0)

@@ -5,7 +5,7 @@ use super::{
     Failure,
     actions::Narrator,
     answers,
-    cause::Culprit,
+    cause::{self, Culprit},
     flaws::describe_end,
     focus::Focus,
     history::History,
@@ -67,15 +67,18 @@ pub(super) fn of(failure: &Failure, findings: &Findings<'_>, history: &History<'
     }
     parts.push(("Reply:", answers::describe(history, focus).join("\n")));
 
-    let cause = match (findings.culprit, stall) {
+    let mut cause = match (findings.culprit, stall) {
         (Some(culprit), _) => culprit.describe(actions, focus),
         (None, Some(stall)) => missing_step(stall, findings, history),
         (None, None) if findings.goal.is_empty() => "No node has taken a step.".to_owned(),
         (None, None) => findings.goal.to_owned(),
     };
+    let has_flaw = findings.culprit.is_some_and(|step| actions[step.action].flaw.is_some());
+    for decision in cause::decisions(actions, focus).into_iter().map(|at| &actions[at]) {
+        cause += &format!("\n- decision at {}: {}", words::instant(decision.at), decision.text);
+    }
     parts.push(("Cause:", cause));
 
-    let has_flaw = findings.culprit.is_some_and(|step| actions[step.action].flaw.is_some());
     if !has_flaw && narrator.known.is_present && focus.group.is_none() {
         if let Some(stall) = stall {
             parts.push(("Stuck:", stuck(failure, stall, findings, history)));

@@ -125,6 +125,17 @@ impl Focus {
         self.followed_group.is_some() || action.about.group == self.group
     }
 
+    /// Returns whether `action` is a notable decision about the group, the sessions or the nodes.
+    pub(super) fn has_decision(&self, action: &Action) -> bool {
+        let group = self.followed_group.as_ref().or(self.group.as_ref());
+        let is_involved = match (&action.about.group, action.kind) {
+            (Some(name), _) => Some(name) == group,
+            (None, Kind::Output) => self.has_object(action),
+            (None, _) => action.about.nodes.iter().any(|n| self.nodes.contains(n)),
+        };
+        action.is_notable_decision() && is_involved
+    }
+
     /// Returns whether `action` involves one of the entries.
     pub(super) fn has_entry(&self, action: &Action) -> bool {
         if let Some(range) = &action.entries {

@@ -79,10 +79,7 @@ pub(super) fn describe(fact: &Evidence, clients: &mut Clients<'_>) -> Option<Act
             };
             let is_routine = matches!(
                 point,
-                Point::PeerConnected
-                    | Point::PeerDisconnected
-                    | Point::CatalogueRead
-                    | Point::MessageRejected
+                Point::PeerConnected | Point::PeerDisconnected | Point::MessageRejected
             );
             let tag = if is_routine { Tag::Housekeeping } else { Tag::Plain };
             let peer = about.nodes.first().copied().unwrap_or(NO_NODE);

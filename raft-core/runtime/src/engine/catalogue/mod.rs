@@ -7,6 +7,7 @@
 //! A group's own log remains the authority on its members, and a group that exists never waits for the
 //! catalogue. All types here are stored, so `docs/reference/data-directory.md` specifies them.
 
+mod describe;
 mod history;
 mod machine;
 mod placement;

@@ -123,7 +123,7 @@ impl<'a> Dispatch<'a> {
         news.concerns_all |= io.shared.is_removed != was_removed;
         if io.outbox.has_listener() {
             for row in news.groups.iter().filter_map(|id| io.shared.registrar.row(*id)) {
-                io.outbox.decide_in(&row.name, Decision::CatalogueRead);
+                io.outbox.decide_in(&row.name, Decision::CatalogueRead { row: row.to_string() });
             }
         }
         table.on_catalogue_news(news, &mut io);
@@ -325,8 +325,7 @@ impl Io<'_> {
         if self.outbox.has_listener() {
             for (id, change) in &batch.changes {
                 let name = shared.registrar.row(*id).map(|row| row.name);
-                let decision =
-                    Decision::CatalogueAsked { leader, change: super::registrar::topic_of(change) };
+                let decision = Decision::CatalogueAsked { leader, change: change.to_string() };
                 self.outbox.decide_at(None, name.as_deref(), decision);
             }
         }

@@ -52,18 +52,6 @@ impl Topic {
     }
 }
 
-/// Returns what `change` is about, as a noun phrase.
-pub(super) const fn topic_of(change: &Change) -> &'static str {
-    match Topic::of(change) {
-        Topic::Discovery => "a replica that it has found or lost",
-        Topic::Departure => "the departure of a replica",
-        Topic::Holder => "the state of its replica",
-        Topic::Members => "the members of the group",
-        Topic::Move => "an invitation or an eviction",
-        Topic::Deletion => "the deletion of the group",
-    }
-}
-
 /// The batch that this host repeats until it has been applied.
 struct PendingBatch {
     batch: Batch,
