@@ -44,7 +44,7 @@ pub(crate) struct Safety {
 
 impl Safety {
     /// Turns a violation of an ignored invariant into success.
-    pub(crate) fn filter(&self, verdict: Result<(), String>) -> Result<(), Error> {
+    pub(crate) fn filter(&self, verdict: Result<(), Error>) -> Result<(), Error> {
         match verdict {
             Err(Error { rule: Some(rule), .. }) if self.ignored.contains(rule) => Ok(()),
             other => other,

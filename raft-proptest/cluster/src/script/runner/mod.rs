@@ -15,7 +15,7 @@ use raft_core::{Input, LogIndex, LogPosition, PersistAck};
 use self::world::World;
 use super::{
     expect::Transcript,
-    interpreter::{self, Halt, Limits, NodeState, PlayResult, QueuedMessage, Runner},
+    interpreter::{self, Limits, NodeState, PlayResult, QueuedMessage, Runner},
     print,
     scenario::Command,
     step::{Action, Shipping, Step, TestAction},
