@@ -167,7 +167,7 @@ fn a_hang_is_reported_together_with_the_failures_of_other_runs() {
         assert!(output.contains("FOUND hang") && output.contains("FOUND panic"), "{output}");
         assert!(output.contains(&format!("rs1:smoke:{first:08x} (event ")), "{output}");
         assert!(
-            output.contains(", n1, at ") && output.contains("no event ended for 10 s"),
+            output.contains(", n1, at ") && output.contains("has not returned for 10 s"),
             "{output}"
         );
         assert_eq!((result.exit().code(), result.complete), (1, true));

@@ -49,7 +49,7 @@ const BEGINNING_MAX: usize = 3;
 struct Relevance {
     /// The weight on a scale from 0 to 100.
     weight: u32,
-    /// Whether the action involves an entry, operation or object that the focus names.
+    /// Whether the action involves an entry, operation, object or group that the focus names.
     is_named: bool,
 }
 
@@ -253,6 +253,8 @@ impl Criteria<'_> {
         let entry = focus.has_entry(action);
         let operation = focus.has_operation(action);
         let object = focus.has_object(action);
+        let decision = focus.has_decision(action);
+        let is_of_group = decision && action.about.group.is_some();
 
         let involved = node || peer || focus.nodes.is_empty();
         // A message or a change of state matters most if it concerns only the nodes in focus.
@@ -267,7 +269,7 @@ impl Criteria<'_> {
 
         let weight = match action.kind {
             _ if action.flaw.is_some() => either(entry || (term && node), 95, 60),
-            _ if focus.has_decision(action) => 77,
+            _ if decision => either(is_of_group, 82, 72),
             Kind::Fault | Kind::Heal | Kind::Restart if is_elsewhere && few_faults => 70,
             _ if is_elsewhere => 0,
             _ if operation => 83,
@@ -324,7 +326,7 @@ impl Criteria<'_> {
             Kind::Input | Kind::Output | Kind::Send | Kind::Cause | Kind::Queued => 0,
             Kind::Caption => 0,
         };
-        Relevance { weight, is_named: entry || operation || object }
+        Relevance { weight, is_named: entry || operation || object || is_of_group }
     }
 }
 

@@ -72,7 +72,7 @@ pub(super) fn describe(fact: &Evidence, clients: &mut Clients<'_>) -> Option<Act
             Action { form, about: (**about).clone(), ..Action::new(kind, topic, text.clone()) }
         }
         Evidence::Decided { process, point, after, text, about } => {
-            let sentence = format!("{process} reports {}: {text}", occasion(*after));
+            let sentence = format!("{process} reports{}: {text}", occasion(*after));
             let action = match about.topics.first() {
                 Some(topic) => Action::new(Kind::Output, *topic, sentence),
                 None => Action::new(Kind::Log, Topic::Lifecycle, sentence),
@@ -83,13 +83,10 @@ pub(super) fn describe(fact: &Evidence, clients: &mut Clients<'_>) -> Option<Act
             );
             let tag = if is_routine { Tag::Housekeeping } else { Tag::Plain };
             let peer = about.nodes.first().copied().unwrap_or(NO_NODE);
-            Action {
-                peer,
-                tag,
-                form: Form::Point(point.name()),
-                about: (**about).clone(),
-                ..action
-            }
+            // These two only report what the steps of a node show.
+            let is_report = matches!(point, Point::StatusLogged | Point::ClusterCreated);
+            let form = if is_report { Form::Plain } else { Form::Point(point.name()) };
+            Action { peer, tag, form, about: (**about).clone(), ..action }
         }
         _ => return None,
     })
@@ -98,14 +95,15 @@ pub(super) fn describe(fact: &Evidence, clients: &mut Clients<'_>) -> Option<Act
 fn occasion(prompt: Prompt) -> String {
     let input = match prompt {
         Prompt::Start => "its start",
-        Prompt::Message { from: Some(peer) } => return format!("after a message from n{peer}"),
+        Prompt::Message { from: Some(peer) } => return format!(" after a message from n{peer}"),
         Prompt::Message { from: None } => "a message from a client",
         Prompt::Connected => "a new connection",
         Prompt::Disconnected => "the end of a connection",
-        Prompt::Work => "work on its disk or state machine",
+        // Nearly every step includes some work on a disk or state machine, which says little.
+        Prompt::Work => return String::new(),
         Prompt::TimerOrCall => "a timer or a call",
     };
-    format!("after {input}")
+    format!(" after {input}")
 }
 
 /// Describes a `fact` about the clients or state machines of the named `group`.

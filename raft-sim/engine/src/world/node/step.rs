@@ -6,8 +6,7 @@ use super::{host::ClientRequest, timer::Wakeup};
 use crate::{
     evidence::{Evidence, OperationStep},
     oracle::{Fact, Observation, coverage::Point},
-    process::core::Core,
-    process::{Answer, Changed, Input, Stepped, erased::Erased},
+    process::{Answer, Changed, Input, Stepped, core::Core, erased::Erased},
     workload::reads::Level,
     world::{
         Event, TriggeredFault, World, clients::history::ClientResult, observe::differ, queue::Class,
