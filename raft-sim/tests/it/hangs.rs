@@ -167,7 +167,7 @@ fn a_hang_is_reported_together_with_the_failures_of_other_runs() {
         assert!(output.contains("FOUND hang") && output.contains("FOUND panic"), "{output}");
         assert!(output.contains(&format!("rs1:smoke:{first:08x} (event ")), "{output}");
         assert!(
-            output.contains(", n1, at ") && output.contains("no event ended for 10 s"),
+            output.contains(", n1, at ") && output.contains("has not returned for 10 s"),
             "{output}"
         );
         assert_eq!((result.exit().code(), result.complete), (1, true));
@@ -192,7 +192,7 @@ fn a_hang_at_the_time_limit_is_reported_and_explained() {
     let dir = tempfile::tempdir().unwrap();
     let (result, output) = campaign(SIGNALS_HANG, 7, 1, dir.path());
     assert!(output.contains("FOUND hang") && output.contains("rs1:smoke:00000007"), "{output}");
-    assert!(output.contains("does not come back from a step"), "{output}");
+    assert!(output.contains("a step has not returned"), "{output}");
     assert_eq!((result.exit().code(), result.stopped), (1, Some(Stop::Time)));
 
     let finding = &result.findings.list()[0];

@@ -205,9 +205,9 @@ decisions! {
     PeerRepaired { peer: NodeId } => INFO, "{peer} is no longer damaged";
 
     // The catalogue, and the replicas of named groups.
-    CatalogueAsked { leader: NodeId, change: &'static str } => SILENT,
+    CatalogueAsked { leader: NodeId, change: String } => SILENT,
         "this host asks {leader} to change the catalogue: {change}";
-    CatalogueRead => SILENT, "this host has applied a change of the group's row in the catalogue";
+    CatalogueRead { row: String } => SILENT, "the catalogue now states that {row}";
     GroupPlaced { hosts: Vec<NodeId> } => SILENT, "this leader places the group on {}", list(hosts);
     HostsExcused { absent: Vec<NodeId> } => SILENT,
         "this host asks to create the group without waiting for {}", list(absent);
@@ -279,7 +279,7 @@ pub(super) fn describe(damage: &StoreError) -> String {
     }
 }
 
-fn list(nodes: &[NodeId]) -> String {
+pub(super) fn list(nodes: &[NodeId]) -> String {
     nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 

@@ -4,7 +4,7 @@ mod event;
 
 use std::{
     borrow::Cow,
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     ops::RangeInclusive,
 };
 
@@ -14,17 +14,18 @@ use self::event::Event;
 use super::{
     changes,
     clients::Clients,
-    cluster::{Cluster, NodeNow},
+    cluster::{Cluster, NodeNow, Role},
     facts,
     flaws::{self, Flaw, Step},
     knowledge::{Knowledge, Moment},
     notes,
+    shape::{Form, Shape},
     tag::Tag,
     words,
 };
 use crate::{
     explain::evidence::{self, Evidence, Field, Message, Topic},
-    oracle::Subject,
+    oracle::{Subject, coverage::Point},
     outcome::Line,
     schedule::{ClientOp, Fault, Schedule},
     units::Ns,
@@ -34,7 +35,7 @@ use crate::{
 pub(super) const NO_NODE: u64 = 0;
 
 /// The kind of an action, which determines how relevant it is to a failure.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Kind {
     /// A node starts for the first time.
     Start,
@@ -112,6 +113,7 @@ pub(super) struct Action {
     pub(super) led: bool,
     pub(super) kind: Kind,
     pub(super) tag: Tag,
+    pub(super) form: Form,
     pub(super) topic: Topic,
     /// The name of the mistake, if Raft does not allow the action.
     pub(super) flaw: Option<&'static str>,
@@ -140,6 +142,7 @@ impl Action {
             led: false,
             kind,
             tag: Tag::Plain,
+            form: Form::Plain,
             topic,
             flaw: None,
             entries: None,
@@ -180,14 +183,20 @@ impl Action {
         )
     }
 
+    /// Returns whether a server or client of the runtime makes a decision that is not routine.
+    pub(super) fn is_notable_decision(&self) -> bool {
+        matches!((self.kind, &self.form), (Kind::Log | Kind::Output, Form::Point(_)))
+            && self.tag != Tag::Housekeeping
+    }
+
     /// Returns whether the action describes a request from the operator's side.
     const fn is_operator_request(&self) -> bool {
         matches!(self.tag, Tag::Plan { is_request: true } | Tag::Upkeep)
     }
 
-    /// Returns the text without its numbers, which repetitions of the action share.
-    pub(super) fn shape(&self) -> String {
-        words::without_numbers(&self.text).join(" ")
+    pub(super) fn shape(&self) -> Shape<'_> {
+        let Self { kind, topic, flaw, ref form, .. } = *self;
+        Shape { kind, topic, form, flaw, is_rejected: self.tag == Tag::RejectedInput }
     }
 }
 
@@ -205,6 +214,8 @@ pub(super) struct Narrator<'a> {
     passed: BTreeMap<u64, u64>,
     /// The times at which each node issued its pending writes.
     writes: BTreeMap<u64, VecDeque<Ns>>,
+    /// The rows of the catalogue that any host has read.
+    rows: BTreeSet<String>,
 }
 
 /// The state of a node before an event, and the voters that it knew.
@@ -215,7 +226,7 @@ struct Before {
 
 impl Before {
     fn was_leader(&self) -> bool {
-        self.state.role == "Leader"
+        self.state.role == Role::Leader
     }
 }
 
@@ -232,6 +243,7 @@ impl<'a> Narrator<'a> {
             position: 0,
             passed: BTreeMap::new(),
             writes: BTreeMap::new(),
+            rows: BTreeSet::new(),
         }
     }
 
@@ -412,6 +424,13 @@ impl<'a> Narrator<'a> {
                     None
                 }
                 Evidence::Apply { n, first, last } => self.record_apply(n, first, last),
+                // Every host reads each row, which is news only the first time.
+                Evidence::Decided { point: Point::CatalogueRead, ref text, .. }
+                    if !self.rows.insert(text.clone()) =>
+                {
+                    let action = notes::describe(fact, &mut self.clients);
+                    action.map(|action| Action { tag: Tag::Housekeeping, ..action })
+                }
                 _ => notes::describe(fact, &mut self.clients),
             };
             actions.extend(action.map(|action| Action { at, ..action }));
@@ -577,10 +596,8 @@ fn state_after<'a>(
 /// Returns the state in which node `n`, which is down after `line`, took its last step.
 fn state_at_crash(line: &Line, n: u64, before: &NodeNow, now: &NodeNow) -> NodeNow {
     let view = if line.n == n { line.rest.get("view") } else { None };
-    let role = view.and_then(|view| view["role"].as_str()).unwrap_or(&before.role);
-
     let mut last = if view.is_some() && now.term > 0 { now.clone() } else { before.clone() };
-    role.clone_into(&mut last.role);
+    last.role = view.map_or(before.role, Role::of_view);
     last
 }
 

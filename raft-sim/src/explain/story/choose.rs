@@ -4,7 +4,7 @@
 //! their numbers, only the latest stay relevant, so that repetition cannot crowd out a rare step. An
 //! important step is described with the input that triggered it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::{
     Detail,
@@ -15,7 +15,10 @@ use super::{
     tag::Tag,
     unfinished::Unfinished,
 };
-use crate::explain::evidence::Topic;
+use crate::{
+    collections::{FixedMap, FixedSet},
+    explain::evidence::Topic,
+};
 
 /// A run with more faults than this is assumed not to be shrunk, so that most of its faults are
 /// irrelevant.
@@ -46,7 +49,7 @@ const BEGINNING_MAX: usize = 3;
 struct Relevance {
     /// The weight on a scale from 0 to 100.
     weight: u32,
-    /// Whether the action involves an entry, operation or object that the focus names.
+    /// Whether the action involves an entry, operation, object or group that the focus names.
     is_named: bool,
 }
 
@@ -94,6 +97,7 @@ impl Criteria<'_> {
         let important = ranks.iter().filter(|rank| rank.weight >= WITH_TRIGGER);
         chosen.extend(important.flat_map(|rank| cause::inputs(actions, rank.at)));
         chosen.extend(self.culprit.iter().flat_map(|step| cause::inputs(actions, step.action)));
+        chosen.extend(cause::decisions(actions, self.focus));
         chosen.extend((0..actions.len()).filter(|at| actions[*at].kind == Kind::Caption));
         if first_flaw.is_none() {
             chosen.extend(self.last_steps(actions));
@@ -112,7 +116,7 @@ impl Criteria<'_> {
             return Vec::new();
         }
 
-        let mut shapes = BTreeSet::new();
+        let mut shapes = FixedSet::default();
         let mut notable = Vec::new();
         for (at, action) in actions.iter().enumerate().skip(start) {
             let matters = self.focus.topics.contains(&action.topic)
@@ -182,7 +186,7 @@ impl Criteria<'_> {
                 (action.topic == Topic::Election && action.kind != Kind::Bookkeeping)
                     || action.kind == Kind::Delayed
             };
-            let mut shapes = BTreeSet::new();
+            let mut shapes = FixedSet::default();
             for at in latest(*n).filter(|at| is_part(&actions[*at])).take(ROUND_MAX) {
                 if shapes.insert((actions[at].peer, actions[at].shape())) {
                     steps.push(at);
@@ -197,7 +201,7 @@ impl Criteria<'_> {
     fn rank(&self, actions: &[Action], has_flaw: bool) -> Vec<Rank> {
         let few_faults =
             actions.iter().filter(|action| action.kind == Kind::Fault).count() <= FEW_FAULTS;
-        let mut similar: BTreeMap<(u64, u64, String), u32> = BTreeMap::new();
+        let mut similar: FixedMap<_, u32> = FixedMap::default();
         let mut ranks = Vec::new();
         for (at, action) in actions.iter().enumerate().rev() {
             let Relevance { mut weight, is_named } = self.relevance(action, few_faults);
@@ -214,7 +218,9 @@ impl Criteria<'_> {
             }
 
             if weight >= RELEVANT {
-                let later = similar.entry((action.node, action.peer, action.shape())).or_default();
+                let operation = action.operation.filter(|_| is_named);
+                let key = (action.node, action.peer, operation, action.shape());
+                let later = similar.entry(key).or_default();
                 let is_key = matches!(action.kind, Kind::Win | Kind::Fault | Kind::Restart);
                 let max_similar = if is_named || is_key { 3 * SIMILAR_MAX } else { SIMILAR_MAX };
                 weight = if *later >= max_similar {
@@ -247,6 +253,8 @@ impl Criteria<'_> {
         let entry = focus.has_entry(action);
         let operation = focus.has_operation(action);
         let object = focus.has_object(action);
+        let decision = focus.has_decision(action);
+        let is_of_group = decision && action.about.group.is_some();
 
         let involved = node || peer || focus.nodes.is_empty();
         // A message or a change of state matters most if it concerns only the nodes in focus.
@@ -261,6 +269,7 @@ impl Criteria<'_> {
 
         let weight = match action.kind {
             _ if action.flaw.is_some() => either(entry || (term && node), 95, 60),
+            _ if decision => either(is_of_group, 82, 72),
             Kind::Fault | Kind::Heal | Kind::Restart if is_elsewhere && few_faults => 70,
             _ if is_elsewhere => 0,
             _ if operation => 83,
@@ -305,7 +314,7 @@ impl Criteria<'_> {
             }
             Kind::State => either(between, 52, 12),
             Kind::Log if action.tag == Tag::Housekeeping => 10,
-            Kind::Log => either(involved && self.has_failed, 57, 15),
+            Kind::Log => either(self.has_failed, 50, 15),
             Kind::Send | Kind::Cause if action.has_peer() && node && (topic || is_rare) => {
                 either(between, either(topic, 61, 53), 40)
                     - either(action.kind == Kind::Cause && peer, 20, 0)
@@ -317,7 +326,7 @@ impl Criteria<'_> {
             Kind::Input | Kind::Output | Kind::Send | Kind::Cause | Kind::Queued => 0,
             Kind::Caption => 0,
         };
-        Relevance { weight, is_named: entry || operation || object }
+        Relevance { weight, is_named: entry || operation || object || is_of_group }
     }
 }
 

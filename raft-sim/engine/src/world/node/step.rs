@@ -6,7 +6,7 @@ use super::{host::ClientRequest, timer::Wakeup};
 use crate::{
     evidence::{Evidence, OperationStep},
     oracle::{Fact, Observation, coverage::Point},
-    process::{Answer, Changed, Input, Stepped, erased::Erased},
+    process::{Answer, Changed, Input, Stepped, core::Core, erased::Erased},
     workload::reads::Level,
     world::{
         Event, TriggeredFault, World, clients::history::ClientResult, observe::differ, queue::Class,
@@ -70,6 +70,9 @@ impl World<'_> {
             return;
         }
 
+        if self.watch.tracing() {
+            self.watch.record_notes(host.id, process.peek::<Core>());
+        }
         let settled = process.settled();
         stepped.changed = stepped.changed.and(settled.changed);
         stepped.log_from = match (stepped.log_from, settled.log_from) {
