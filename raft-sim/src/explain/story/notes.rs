@@ -79,7 +79,13 @@ pub(super) fn describe(fact: &Evidence, clients: &mut Clients<'_>) -> Option<Act
             };
             let is_routine = matches!(
                 point,
-                Point::PeerConnected | Point::PeerDisconnected | Point::MessageRejected
+                Point::PeerConnected
+                    | Point::PeerDisconnected
+                    | Point::MessageRejected
+                    | Point::KeyedWriteTaken
+                    | Point::ReaderWaits
+                    | Point::EventsSent
+                    | Point::CalendarAdvanced
             );
             let tag = if is_routine { Tag::Housekeeping } else { Tag::Plain };
             let peer = about.nodes.first().copied().unwrap_or(NO_NODE);
