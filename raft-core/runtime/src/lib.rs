@@ -99,7 +99,7 @@ pub use raft_core::{
     client::{Never, SessionEnd},
     rsm::{
         Applying, DatabaseError, Encoding, EventId, Format, Gap, Limits, Machine, Plain, Position,
-        Scope, Serde, SessionId, StateDigest, machines,
+        Refusal, Scope, Serde, SessionId, StateDigest, machines,
     },
 };
 #[cfg(feature = "io")]

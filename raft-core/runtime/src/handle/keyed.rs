@@ -35,10 +35,11 @@ impl<M: Replicated> Handle<M> {
     /// reply of that first write. The key has 1 to 255 bytes.
     ///
     /// For at least 10 minutes, any process can repeat the call, also after [`Error::Unknown`] or a restart
-    /// of all servers. Another error means that this call has had no effect, but an earlier one may have.
+    /// of all servers. [`Error::ReplyLost`] means that the command has been applied. Another error means that
+    /// this call has had no effect, but an earlier one may have.
     ///
     /// A repetition must have an equal command. Otherwise it fails with
-    /// [`Refusal::KeyReused`](raft_core::rsm::Refusal::KeyReused).
+    /// [`Refusal::KeyReused`](crate::Refusal::KeyReused).
     pub fn write_once(&self, key: impl AsRef<[u8]>, command: M::Command) -> Call<M::Reply> {
         self.write_keyed(key.as_ref(), None, command)
     }
@@ -88,7 +89,8 @@ impl<M: Replicated> SharedSession<M> {
     }
 
     /// Applies `command` in this session, like [`Handle::write_once`], and renews the session. A repetition
-    /// only returns the first reply, even if the session has ended since.
+    /// renews nothing and only returns the first reply, even if the session has expired or been closed since.
+    /// After a restore from a backup, it fails with [`Error::SessionEnded`].
     pub fn write_once(&self, key: impl AsRef<[u8]>, command: M::Command) -> Call<M::Reply> {
         self.handle.write_keyed(key.as_ref(), Some(self.id), command)
     }

@@ -178,7 +178,7 @@ impl Channel {
         let needs_permanent = true;
         if let Some(error) = links.failure_of_seeds(needs_permanent) {
             self.calls.fail_backlog(&error);
-            self.operator.requests.fail_backlog(&error);
+            self.operator.queues().for_each(|queue| queue.fail_backlog(&error));
         }
     }
 
@@ -228,7 +228,7 @@ impl Channel {
 
     pub(super) fn on_not_sent(&mut self, now: Instant, links: &Links, sender: Sender) {
         match sender {
-            Sender::Call(tag) => match self.operator.requests.owner_of(tag) {
+            Sender::Call(tag) => match self.operator.owner_of(tag) {
                 Some(client) => client.unreachable(now, tag),
                 None => self.calls.on_not_sent(now, tag),
             },
@@ -247,13 +247,13 @@ impl Channel {
     }
 
     pub(super) fn on_servers_changed(&mut self, servers: &[NodeId]) {
-        self.operator.requests.client().peers_mut().members(servers);
+        self.operator.queues().for_each(|queue| queue.client().peers_mut().members(servers));
         self.calls.on_servers_changed(servers);
     }
 
     /// Sends the next requests to `node`.
     pub(super) fn prefer(&mut self, node: NodeId) {
-        self.operator.requests.client().peers_mut().success(node);
+        self.operator.queues().for_each(|queue| queue.client().peers_mut().success(node));
         self.calls.on_leader(node);
     }
 
@@ -306,7 +306,7 @@ impl Channel {
         frame: BytesMut,
     ) -> Result<(), Failure> {
         let tag = frame::tag(&frame, kind::ANSWER);
-        let admin_client = tag.and_then(|tag| self.operator.requests.owner_of(tag));
+        let admin_client = tag.and_then(|tag| self.operator.owner_of(tag));
 
         // Only `calls` knows the types that are needed to decode the response to an application's call.
         let is_application_response = tag.is_some() && admin_client.is_none();

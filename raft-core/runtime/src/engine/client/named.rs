@@ -288,7 +288,7 @@ impl Entry {
         doorbell.register(&self.waker);
         if let Some(absence) = lookup.as_mut().and_then(|lookup| lookup.poll(&self.waker)) {
             self.channel.calls.on_absence(&absence);
-            self.channel.operator.requests.on_absence(&absence);
+            self.channel.operator.queues().for_each(|queue| queue.on_absence(&absence));
         }
 
         let mut requests = Vec::new();

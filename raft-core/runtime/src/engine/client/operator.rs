@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use raft_core::{
     Instant, NodeId,
     client::{
-        Answer, Request,
+        Answer, Request, SessionlessClient, Tag,
         protocol::{Book, Operated},
     },
 };
@@ -52,8 +52,12 @@ impl PendingOperation {
     }
 }
 
+type Requests = Sessionless<Stateless, Answer<(), ()>>;
+
 pub(super) struct Operator {
-    pub(super) requests: Sessionless<Stateless, Answer<(), ()>>,
+    requests: Requests,
+    /// The waits for events, which would otherwise take the room of urgent requests such as renewals.
+    waits: Requests,
     operations: BTreeMap<u64, PendingOperation>,
     last_number: u64,
     /// The callers that wait for the first connection, and whether each gives up early.
@@ -62,8 +66,10 @@ pub(super) struct Operator {
 
 impl Operator {
     pub(super) fn new(links: &Links, nonce: u128, number: u64) -> Self {
+        let requests = |nonce| Sessionless::new(links.peers(None), links.answer_ns(), nonce, Ok);
         Self {
-            requests: Sessionless::new(links.peers(None), links.answer_ns(), nonce, Ok),
+            requests: requests(nonce),
+            waits: requests(!nonce),
             operations: BTreeMap::new(),
             last_number: RANDOM_NUMBER | number >> 2,
             connecting: Backlog::default(),
@@ -76,7 +82,18 @@ impl Operator {
         request: Request<(), ()>,
         reply: Reply<Answer<(), ()>>,
     ) {
-        self.requests.push(deadline, request, reply);
+        let is_wait = matches!(request, Request::AwaitEvents { .. });
+        let queue = if is_wait { &mut self.waits } else { &mut self.requests };
+        queue.push(deadline, request, reply);
+    }
+
+    pub(super) fn queues(&mut self) -> impl Iterator<Item = &mut Requests> {
+        [&mut self.requests, &mut self.waits].into_iter()
+    }
+
+    /// Returns the core's client if the request with this tag is the operator's.
+    pub(super) fn owner_of(&mut self, tag: Tag) -> Option<&mut SessionlessClient<Stateless>> {
+        self.queues().find_map(|queue| queue.owner_of(tag))
     }
 
     pub(super) fn list_servers(
@@ -139,7 +156,7 @@ impl Operator {
     }
 
     pub(super) fn on_hung_up(&mut self, now: Instant, node: NodeId) {
-        self.requests.client().hung_up(now, node);
+        self.queues().for_each(|queue| queue.client().hung_up(now, node));
         self.abandon(
             |operation| operation.node == node,
             "did not respond before the connection ended",
@@ -159,11 +176,18 @@ impl Operator {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let operations = self.operations.values().map(|operation| operation.deadline).min();
-        earliest([self.requests.deadline(), self.connecting.deadline(), operations])
+        earliest([
+            self.requests.deadline(),
+            self.waits.deadline(),
+            self.connecting.deadline(),
+            operations,
+        ])
     }
 
     pub(super) fn turn(&mut self, context: &mut Context<'_>) {
-        self.requests.turn(context, |context, to, tag, request| context.send(to, tag, request));
+        for queue in self.queues() {
+            queue.turn(context, |context, to, tag, request| context.send(to, tag, request));
+        }
         self.abandon(|operation| operation.deadline <= context.now, "did not respond in time");
         if self.connecting.is_empty() {
             return;

@@ -2,9 +2,8 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use raft_core::rsm::Refusal;
 use raft_runtime::{
-    Applying, Emits, Error, EventId, Feed, Gap, Handle, Machine, Position, SessionId,
+    Applying, Emits, Error, EventId, Feed, Gap, Handle, Machine, Position, Refusal, SessionId,
     engine::VirtualTime,
 };
 use serde::{Deserialize, Serialize};
@@ -169,6 +168,23 @@ fn a_session_is_resumed_by_its_id_and_lives_only_while_it_is_renewed() {
     held.write(note("")).wait().unwrap();
     cluster[2].resume(held.id()).close().wait().unwrap();
     assert_eq!(owners(), 0);
+}
+
+#[test]
+fn waiting_readers_do_not_delay_a_renewal() {
+    let cluster = start();
+    let client = cluster.client(1);
+    let session = client.shared_session(LONG_TIMEOUT).wait().unwrap();
+    let wait = |_| Task::spawn(client.feed(EventId::default()).next());
+    let readers: Vec<_> = (0..2_100).map(wait).collect();
+    sleep(Duration::from_millis(100));
+
+    let began = unix_ms();
+    session.renew().wait().unwrap();
+    assert!(unix_ms() - began < 100, "{} ms", unix_ms() - began);
+
+    client.write(note("a")).wait().unwrap();
+    readers.into_iter().for_each(|reader| assert_eq!(reader.join().unwrap().1, "a"));
 }
 
 #[test]
