@@ -189,6 +189,7 @@ impl Node {
             Some(Cause::Queue) if self.seen.view.term > self.told.view.term => self.end_term(steps),
             _ => {}
         }
+        let has_new_log = self.seen.log != self.told.log;
         self.complete_view();
         self.elect(steps);
         if self.told.view.role == Role::Leader {
@@ -198,7 +199,9 @@ impl Node {
         if self.seen.base > self.told.base {
             steps.push(Step::Compact { n, index: self.seen.base });
         }
-        if self.seen.config != self.told.config && self.seen.config != Config::default() {
+        // A new log may call for another configuration, even if the node keeps its old one.
+        let may_differ = has_new_log || self.seen.config != self.told.config;
+        if may_differ && self.seen.config != Config::default() {
             steps.push(Step::Use { n, config: self.seen.config.clone() });
         }
         steps.append(&mut self.outputs);

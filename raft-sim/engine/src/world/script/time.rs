@@ -4,7 +4,7 @@ use raft_cluster::script::{
     Timeout,
     interpreter::{self, Runner},
 };
-use raft_core::LogIndex;
+use raft_core::{LogIndex, Role};
 
 use super::{Halt, PlayResult, Player, host_index, messages::InFlight};
 use crate::{
@@ -87,6 +87,8 @@ impl Player<'_, '_> {
             let entry = |id| self.positions(id).into_iter().find(|position| position.index == upto);
             if entry(to).is_some() && entry(to) == entry(from) {
                 return Ok(());
+            } else if self.world.hosts[host_index(from)].view.role != Role::Leader {
+                return Err(Halt::NoMatch(format!("n{from} is not the leader")));
             }
         }
         Err(Halt::NoMatch(format!(
