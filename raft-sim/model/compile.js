@@ -40,6 +40,7 @@ export function same(a, b) {
 }
 
 export function fromItf(value) {
+  if (value === null) fail('a value is null, which ITF does not allow');
   if (typeof value !== 'object') return typeof value === 'number' ? BigInt(value) : value;
   if (Array.isArray(value)) return value.map(fromItf);
   if ('#bigint' in value) return BigInt(value['#bigint']);

@@ -190,17 +190,14 @@ module raft {
     | Notice => []
   })
 
-  pure def rules(s: State, step: Step): Rules = match step {
+  pure def rulesOfStep(s: State, step: Step): Rules = match step {
     | Start(_) => [("starts-once", s.nodes == Map())]
     | Bootstrap(a) => [
         ("bootstraps-empty-log", s.nodes.get(a.n).log == []),
         ("bootstraps-alike", s.committed == [] or a.log.isPrefix(s.committed)),
       ]
     | Send(m) => rulesOfSend(s.nodes.get(m.from), m)
-    | Receive(a) => [
-        ("is-up", s.nodes.get(a.n).role != Down),
-        ("was-sent", a.id > 0 and s.net.get(a.id).to == a.n),
-      ]
+    | Receive(a) => [("was-sent", a.id > 0 and s.net.get(a.id).to == a.n)]
 
     // Elections (§3.3, §3.4, §3.6, §9.6)
     | AdoptTerm(a) =>
@@ -210,10 +207,10 @@ module raft {
         ("term-was-received", me.inbox.some(p => p.term == a.term and not(p.kind.isPreVoting()))),
       ]
     | SkipTerms(a) => [("term-grows", a.term > s.nodes.get(a.n).term)]
-    | PreCampaign(a) => [("is-up", s.nodes.get(a.n).role != Down)]
+    | PreCampaign(_) => []
     | Campaign(a) =>
       val me = s.nodes.get(a.n);
-      [("is-up", me.role != Down), ("pre-vote-quorum", or {
+      [("pre-vote-quorum", or {
         me.role != PreCandidate,
         s.isQuorum(me, v => v == a.n or me.inbox.some(p => p.kind == PreVote and p.from == v)),
         // The leader may have transferred its leadership (§3.10).
@@ -234,7 +231,7 @@ module raft {
         ("vote-quorum", s.isQuorum(me, v =>
           if (v == a.n) me.hasDurableVote(me.term, v) else me.got(Vote, me.term, p => p.from == v))),
       ]
-    | StepDown(a) => [("is-up", s.nodes.get(a.n).role != Down)]
+    | StepDown(_) => []
 
     // Replication (§3.5, §3.6.2)
     | Write(a) =>
@@ -264,7 +261,10 @@ module raft {
       ])
     | Apply(a) =>
       val me = s.nodes.get(a.n);
-      [("apply-in-order", a.first == me.applied + 1), ("apply-committed", a.last <= me.commit)]
+      [
+        ("apply-in-order", a.first == me.applied + 1 and a.first <= a.last),
+        ("apply-committed", a.last <= me.commit),
+      ]
 
     // Membership (§4.1, §4.3, and the correction of 2015 that requires a commit in the term)
     | Reconfigure(a) =>
@@ -283,7 +283,9 @@ module raft {
 
     // Snapshots (§5.1)
     | Compact(a) => [("snapshot-committed", a.index <= s.nodes.get(a.n).commit)]
-    | Load(a) => [("snapshot-committed", a.index <= s.nodes.get(a.n).commit)]
+    | Load(a) =>
+      val me = s.nodes.get(a.n);
+      [("snapshot-committed", a.index <= me.commit), ("load-keeps-applied", a.index >= me.applied)]
     | Install(a) =>
       val me = s.nodes.get(a.n);
       [("snapshot-from-leader", me.got(Append, me.term, p =>
@@ -313,6 +315,21 @@ module raft {
           r.floor <= me.applied or s.committed.termAt(me.applied + 1) > me.term)),
       ]
   }
+
+  /// The node that takes the step, or 0 for what an operator, a client or a disk does to a node.
+  pure def actor(step: Step): int = match step {
+    | Start(_) => 0 | Sync(_) => 0 | Crash(_) => 0 | Restart(_) => 0 | ReplaceDisk(_) => 0
+    | BeginRead(_) => 0
+    | Send(m) => m.from | Receive(a) => a.n | Bootstrap(a) => a.n | AdoptTerm(a) => a.n
+    | SkipTerms(a) => a.n | PreCampaign(a) => a.n | Campaign(a) => a.n | Grant(a) => a.n
+    | Lead(a) => a.n | StepDown(a) => a.n | Write(a) => a.n | Reconfigure(a) => a.n | Use(a) => a.n
+    | Commit(a) => a.n | Apply(a) => a.n | Compact(a) => a.n | Install(a) => a.n | Load(a) => a.n
+    | AnswerRead(a) => a.n
+  }
+
+  pure def rules(s: State, step: Step): Rules =
+    val n = step.actor();
+    [("is-up", n == 0 or s.nodes.get(n).role != Down)].concat(s.rulesOfStep(step))
 
   // ---- The effects ----
 
