@@ -225,7 +225,7 @@ fn a_change_with_a_false_precondition_must_not_start() {
         what: Box::new(Operation::Remove { member: 1 }),
     };
     let started = rig.observe(Fact::OperationStarted(&conditional));
-    assert_violation(started, Rule::UnsafeChangeRejected, "OtherIndex");
+    assert_violation(started, Rule::UnsafeChangeRejected, "(other index) is false");
 }
 
 #[test]
