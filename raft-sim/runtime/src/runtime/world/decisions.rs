@@ -167,11 +167,14 @@ impl<A: Application> World<'_, A> {
         let Some(process) = &mut self.hosts[host].process else { return Vec::new() };
         let made = process.decisions.end_turn(&mut process.engine);
 
-        for (_, Decided { decision, .. }) in &made {
+        for (_, Decided { decision, group, .. }) in &made {
             self.count(point_of(decision));
             match decision {
                 Decision::EntriesCorrupt { .. } => self.on_corrupt_entries_noticed(host),
                 Decision::EntriesRepaired => self.servers[host].awaits_entries = false,
+                Decision::LeadershipRequested { .. } if let Some(name) = group => {
+                    self.on_leadership_requested(host, name);
+                }
                 _ => {}
             }
         }

@@ -1,9 +1,11 @@
 //! The end of a run with named groups, after the trial of an idle group.
 //!
-//! 1. The operator prefers one host, which must then lead all groups in which it votes.
+//! 1. The operator prefers one host, which must then take over all groups in which it votes.
 //! 2. That host is killed if the hosts keep their quorum, and the operator must be able to create a group.
 //! 3. The host returns. It must join that group if it was chosen, and lead all its groups again.
 //! 4. The operator deletes the group, and a call to it must report that it does not exist.
+
+use std::collections::BTreeMap;
 
 use raft_core::{Node, Options, Role};
 
@@ -22,6 +24,13 @@ use crate::{
 const GRACE_ROUNDS: u64 = 4;
 /// The number of voters that `Runtime::create_group` chooses.
 const VOTERS: usize = 3;
+/// The most requests that a replica makes for the leadership.
+const REQUESTS_MAX: u32 = 4;
+
+/// The requests for the leadership that each replica of the preferred host has used up. It makes no more
+/// once it has led, even if an election deposes it later.
+#[derive(Default)]
+pub(super) struct Attempts(BTreeMap<String, u32>);
 
 /// The numbers are the preferred host.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -38,7 +47,40 @@ pub(super) enum Finale {
     Passed,
 }
 
+impl Finale {
+    const fn prefers(self, wanted: usize) -> bool {
+        matches!(
+            self,
+            Self::Preferring(host) | Self::Moving(host, _) | Self::Creating(host) | Self::Returning(host, _)
+                if host == wanted
+        )
+    }
+}
+
 impl<A: Application> World<'_, A> {
+    pub(in crate::runtime::world) fn on_leadership_requested(&mut self, host: usize, name: &str) {
+        if self.groups.finale.prefers(host) {
+            *self.groups.attempts.0.entry(name.to_owned()).or_default() += 1;
+        }
+    }
+
+    /// Records the groups that `host` leads, if it is the preferred one.
+    pub(super) fn observe_preferred(&mut self, host: usize) {
+        if !self.groups.finale.prefers(host) {
+            return;
+        }
+
+        let is_led = |name: &&str| {
+            self.replica_named(name, host).is_some_and(|(node, _)| node.role() == Role::Leader)
+        };
+        let led: Vec<_> = self.all_names().filter(is_led).map(str::to_owned).collect();
+        self.groups.attempts.0.extend(led.into_iter().map(|name| (name, REQUESTS_MAX)));
+    }
+
+    fn all_names(&self) -> impl Iterator<Item = &str> {
+        self.groups.all.iter().map(|group| group.name.as_str()).chain([TENANT])
+    }
+
     pub(super) fn advance_finale(&mut self) {
         let before = self.groups.finale;
         let has_succeeded = self.finish_errand().is_some();
@@ -111,6 +153,7 @@ impl<A: Application> World<'_, A> {
             self.begin_event("operator", host);
             self.note(|| format!("{id}, which is the preferred host, is killed").about(&[&id]));
             self.kill(host, Ns::MAX);
+            self.groups.attempts.0.clear();
         }
     }
 
@@ -133,7 +176,7 @@ impl<A: Application> World<'_, A> {
         replicas.filter(is_at_rest).count() == voters
     }
 
-    /// Succeeds once all groups are at rest, and `host` leads those that it is to lead. Otherwise returns the
+    /// Succeeds once all groups are at rest, and `host` has taken over those that it is to lead. Otherwise returns the
     /// new value of `since`, which is the time since which they have been at rest.
     fn await_leaderships(&mut self, host: usize, since: Option<Ns>) -> Result<(), Option<Ns>> {
         if !self.cluster().are_groups_at_rest() || !self.cluster().has_converged() {
@@ -141,15 +184,16 @@ impl<A: Application> World<'_, A> {
         }
 
         let is_unled = |name: &&str| {
-            self.replica_named(name, host).is_some_and(|(node, _)| {
-                let may_lead = node.options().can_lead
-                    && node.options().priority == Options::default().priority;
-                let is_voter = node.configuration_in_force_ref().is_voter(node.id());
-                may_lead && is_voter && node.role() != Role::Leader
-            })
+            let may_ask = self.groups.attempts.0.get(*name).is_none_or(|used| *used < REQUESTS_MAX);
+            may_ask
+                && self.replica_named(name, host).is_some_and(|(node, _)| {
+                    let may_lead = node.options().can_lead
+                        && node.options().priority == Options::default().priority;
+                    let is_voter = node.configuration_in_force_ref().is_voter(node.id());
+                    may_lead && is_voter && node.role() != Role::Leader
+                })
         };
-        let names = self.groups.all.iter().map(|group| group.name.as_str());
-        let unled = names.chain([TENANT]).find(is_unled);
+        let unled = self.all_names().find(is_unled);
 
         let since = since.unwrap_or(self.now());
         if unled.is_some() && self.now() - since < GRACE_ROUNDS * self.sizes.round_ns {

@@ -39,7 +39,7 @@ pub(super) use self::{
     view::GroupView,
 };
 use self::{
-    finale::Finale,
+    finale::{Attempts, Finale},
     history::KnownReplica,
     idling::Observed,
     layout::{Layout, Pool},
@@ -96,6 +96,7 @@ pub(super) struct Groups {
     tenant: Tenant,
     trial: Trial,
     finale: Finale,
+    attempts: Attempts,
 }
 
 struct Group {
@@ -331,6 +332,7 @@ impl<'a, A: Application> World<'a, A> {
             self.observe_history(group, host);
             self.observe_idling(group, host);
         }
+        self.observe_preferred(host);
     }
 
     /// Compares the state machines of each group with a fresh one.

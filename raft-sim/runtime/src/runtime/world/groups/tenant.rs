@@ -20,6 +20,9 @@ use crate::{
 pub(super) const TENANT: &str = "tenant";
 /// The number of additions in one generation while faults are injected.
 const ADDITIONS: u32 = 6;
+/// The calls to the deleted group that may time out. Every running host must confirm the absence, and the
+/// caller may first try an address that a host has left.
+const LATE_PROBES_MAX: u32 = 2;
 
 /// Returns the state machines with which the hosts open the group.
 pub(in crate::runtime::world) fn tenant_machines() -> GroupMachines {
@@ -61,6 +64,7 @@ pub(super) struct Tenant {
     attempts: u32,
     /// The latest sum of this generation.
     sum: i64,
+    late_probes: u32,
     /// Whether a disk may have gone back without a trace, which can lose a write or the whole group.
     is_excused: bool,
 }
@@ -92,6 +96,7 @@ impl<A: Application> World<'_, A> {
     /// Checks the result of the errand that has ended, if one has. Returns that errand if it has succeeded.
     pub(super) fn finish_errand(&mut self) -> Option<Errand> {
         let may_be_rolled_back = self.servers.iter().any(|server| server.may_be_rolled_back());
+        let has_moved = self.servers.iter().any(|server| server.moves > 0);
         let tenant = &mut self.groups.tenant;
         tenant.is_excused |= may_be_rolled_back;
 
@@ -108,6 +113,11 @@ impl<A: Application> World<'_, A> {
             tenant.sum = 0;
         }
         if let Some(result) = tenant.result.take().filter(|_| !tenant.is_excused) {
+            let is_late = errand == Errand::Probe && matches!(result, Err(Error::TimedOut(_)));
+            if is_late && tenant.late_probes < LATE_PROBES_MAX && has_moved {
+                tenant.late_probes += 1;
+                return None;
+            }
             self.check_addition(errand, &result);
         }
         has_succeeded.then_some(errand)
