@@ -31,7 +31,7 @@ impl fmt::Display for SessionEnd {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Expired => {
-                "the session expired because it was not renewed within its time to live"
+                "the session expired because it was not renewed within its time to live, or was closed by its id"
             }
             Self::Closed => "the client closed the session",
             Self::NotOpened => {

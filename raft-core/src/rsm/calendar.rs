@@ -13,13 +13,15 @@ use super::{
     timer::Suspension,
     write::calendar_entry,
 };
-use crate::{Instant, LogIndex, Node, ProposeError, Role, Term};
+use crate::{Instant, LogIndex, LogPosition, Node, ProposeError, Role, Term};
 
 const MILLISECOND_NS: u64 = 1_000_000;
 /// The least advance for which the leader appends an entry, which bounds their rate.
 const STEP_MS: u64 = 10;
 /// The time after which a tick is repeated that has not moved its deadline.
 const STUCK_MS: u64 = 1_000;
+/// The age up to which an entry whose command was rejected serves the next command.
+const REUSE_MS: u64 = 2_000;
 /// The age up to which the leader's own clock may extend the agreed time.
 const AGREED_NS: u64 = 1_000_000_000;
 
@@ -124,6 +126,8 @@ pub(super) struct CalendarEntries {
     agreed: Option<(Instant, u64)>,
     /// The latest time that this node has appended as the leader of a term.
     appended: (Term, u64),
+    /// The latest entry that this node has appended for a command.
+    for_command: Option<LogPosition>,
     /// The application version to which this node has proposed to raise the group as the leader of a term.
     raised: (Term, u32),
     /// When to try again after the node has rejected an entry.
@@ -136,6 +140,7 @@ impl CalendarEntries {
             report: None,
             agreed: None,
             appended: (Term::ZERO, 0),
+            for_command: None,
             raised: (Term::ZERO, 0),
             retry_at: Instant(0),
         }
@@ -188,8 +193,29 @@ impl CalendarEntries {
         if term == node.term() { applied.max(appended) } else { applied }
     }
 
+    /// Appends the time for a command that the caller is about to propose.
+    pub(super) fn append_for_command(
+        &mut self,
+        now: Instant,
+        agreed_ms: u64,
+        node: &mut RecordedNode,
+    ) -> Result<(), ProposeError> {
+        // On a busy leader, a new entry for each retry would always take the room that the command needs.
+        let last = node.last();
+        if self.for_command == Some(last) && agreed_ms < self.appended_ms().saturating_add(REUSE_MS)
+        {
+            return Ok(());
+        }
+
+        self.append(now, agreed_ms, node)?;
+        if node.last() != last {
+            self.for_command = Some(node.last());
+        }
+        Ok(())
+    }
+
     /// Appends the `agreed_ms` time, unless the log has nearly reached it.
-    pub(super) fn append(
+    fn append(
         &mut self,
         now: Instant,
         agreed_ms: u64,

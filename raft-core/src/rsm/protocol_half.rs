@@ -632,7 +632,7 @@ impl<M: Format> ProtocolHalf<M> {
             return if self.knows_whole_log() { Ok(()) } else { Err(self.not_yet()) };
         }
         let agreed_ms = self.calendar.agreed_ms(self.now).ok_or_else(|| self.not_yet())?;
-        Ok(self.calendar.append(self.now, agreed_ms, &mut self.node)?)
+        Ok(self.calendar.append_for_command(self.now, agreed_ms, &mut self.node)?)
     }
 
     #[cold]
