@@ -196,7 +196,10 @@ impl<A: Application> World<'_, A> {
         let unled = self.all_names().find(is_unled);
 
         let since = since.unwrap_or(self.now());
-        if unled.is_some() && self.now() - since < GRACE_ROUNDS * self.sizes.round_ns {
+        // The cluster may have stored longer timeouts than those of the plan.
+        let election_ns = self.hosts[host].node().map_or(0, |node| node.options().election_max_ns);
+        let grace_ns = GRACE_ROUNDS * self.sizes.round_ns.max(election_ns);
+        if unled.is_some() && self.now() - since < grace_ns {
             return Err(Some(since));
         }
         let checked = groups::check_preference(self.servers[host].id, unled);

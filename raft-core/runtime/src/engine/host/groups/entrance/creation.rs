@@ -11,9 +11,7 @@ use crate::{
         Start,
         catalogue::{Catalogue, Change, Phase, Plan, Row},
         host::{
-            groups::{
-                Io, catalogue_reports::Survey, leaders::Ambition, member::Member, types::Verdicts,
-            },
+            groups::{Io, catalogue_reports::Survey, member::Member, types::Verdicts},
             lifecycle::leader_proposals::founding,
         },
     },
@@ -123,7 +121,6 @@ impl Member {
     ) -> Result<()> {
         let failed = |reason: String| Error::Halted(format!("cannot create the group: {reason}"));
         let first = self.intended_leader(members.iter().map(|(node, _)| *node).collect(), io);
-        self.ambition = Ambition::None;
         let members =
             Configuration::with_lives(members).map_err(|error| failed(error.to_string()))?;
 
