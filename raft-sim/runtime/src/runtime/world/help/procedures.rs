@@ -2,7 +2,9 @@
 
 use core::time::Duration;
 
-use raft_core::{ConfigAction, ConfigChange, ConfigExpect, Configuration, LogIndex, Node};
+use raft_core::{
+    ConfigAction, ConfigChange, ConfigExpect, Configuration, LogIndex, Node, driver::NodeState,
+};
 use raft_runtime::{Admin, Limits, engine::Start, store::StoreError};
 
 use super::super::{Event, World, servers::Server, tasks::Duty, view::ClusterView};
@@ -36,8 +38,12 @@ impl ClusterView<'_> {
     fn has_missed_its_demotion(&self, host: usize) -> bool {
         let server = &self.servers[host];
         let votes = |configuration: &Configuration| configuration.is_voter(server.id);
+        // A server that has stopped before it had stored its demotion has forgotten it.
+        let may_vote = |node: &NodeState| {
+            votes(&node.configuration) || node.durable < node.configuration_index
+        };
         self.servers.len() == 2
-            && server.node().is_some_and(|node| votes(&node.configuration))
+            && server.node().is_some_and(may_vote)
             && self
                 .settled_configuration()
                 .is_some_and(|members| !members.is_joint() && !votes(members))
