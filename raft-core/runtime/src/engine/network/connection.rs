@@ -53,7 +53,7 @@ pub(in crate::engine) struct Watchdog {
     pub(in crate::engine) pings: bool,
 }
 
-/// The category of a [`Failure`], by which it is counted.
+/// The category of a failure, by which it is counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureKind {
     /// The connection was closed or could not be established, which is ordinary.
